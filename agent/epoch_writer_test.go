@@ -5,15 +5,15 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestEpochWriterOnASlowDisk(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var background sync.WaitGroup
 		defer background.Wait()
 		var disk []hold.Revision

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -27,7 +28,6 @@ import (
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // world is a scripted witness and hosts with real agents, in memory and virtual time.
@@ -461,13 +461,13 @@ func blockWrites(t *testing.T, dir, name string) {
 // inBubble runs a test in virtual time.
 func inBubble(t *testing.T, nodes int, test func(t *testing.T, w *world)) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) { test(t, newWorld(t, nodes, nil)) })
+	synctest.Test(t, func(t *testing.T) { test(t, newWorld(t, nodes, nil)) })
 }
 
 // inSafeBubble is the same with certificates.
 func inSafeBubble(t *testing.T, nodes int, test func(t *testing.T, w *world)) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		house := identitytest.New(t, "house")
 		test(t, newWorld(t, nodes, &house))
 	})

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -25,7 +26,6 @@ import (
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 const w1, w2, w3 = "w1:7401", "w2:7401", "w3:7401"
@@ -41,7 +41,7 @@ type fixture struct {
 
 func withClient(t *testing.T, test func(*testing.T, *fixture)) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{Witness: nodetest.New(t, w1, w2, w3)}
 		var err error
 		f.client, err = client.New(client.Config{

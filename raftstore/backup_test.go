@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // takeBackup returns a backup of a group with these entries, and the term and index it had.
@@ -30,7 +30,7 @@ func takeBackup(t *testing.T, entries ...string) (text []byte, was raftstore.Sta
 // accepts empty nodes.
 func TestRestore(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		entries := numberedEntries(20)
 		text, was := takeBackup(t, entries...)
 		dir := filepath.Join(t.TempDir(), "new")
@@ -68,7 +68,7 @@ func TestRestore(t *testing.T) {
 func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 	for name, emptied := range map[string]bool{"as they were": false, "on emptied directories": true} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				g := newGroup(t, "a", "b", "c")
 				g.propose(g.awaitLeader(), "old")
 				g.awaitSettled([]string{"old"}, g.nodes["a"])
@@ -128,7 +128,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 
 func TestRestoreRefuses(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		text, _ := takeBackup(t, "one", "two")
 		damaged := bytes.Replace(slices.Clone(text), []byte("one"), []byte("ONE"), 1)
 		full := t.TempDir()

@@ -5,17 +5,17 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // A node that lags beyond the retained log gets a snapshot while proposals continue. The resulting gap in its log
 // must not count as corruption on restart.
 func TestCatchUpBySnapshot(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t)
 		first := []raftstore.Server{testServer("a"), testServer("b"), testServer("c")}
 		for _, s := range first {

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // observed records what the nodes reported during the faults.
@@ -36,7 +36,7 @@ func TestChaos(t *testing.T) {
 		t.Run(fmt.Sprint(latency), func(t *testing.T) {
 			seed := rand.Uint64()
 			t.Logf("seed %d", seed) // seeds the faults; their effects also depend on the scheduler
-			virtualtime.Test(t, func(t *testing.T) { runChaos(t, rand.New(rand.NewPCG(seed, 0)), latency) })
+			synctest.Test(t, func(t *testing.T) { runChaos(t, rand.New(rand.NewPCG(seed, 0)), latency) })
 		})
 	}
 }
@@ -155,7 +155,7 @@ func (o *observed) checkHistory(t *testing.T, state []string) {
 // No accepted entry is lost while nodes restart at random and their disks fail briefly.
 func TestChaosOfDisks(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		ids := []string{"a", "b", "c"}
 		g.awaitLeader() // founding needs all three nodes at once

@@ -3,10 +3,9 @@ package raftstore
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestQuorum(t *testing.T) {
@@ -69,7 +68,7 @@ func TestQuorum(t *testing.T) {
 // Confirmed must detect lost leadership before raft's notification arrives.
 func TestConfirmedChecksRaftState(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := singleNode(t, newRecord())
 		defer s.Close()
 		term := s.raft.CurrentTerm()

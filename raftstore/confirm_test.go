@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // confirmedMark returns n's confirmed mark in term, which n must lead.
@@ -23,7 +22,7 @@ func confirmedMark(t *testing.T, n *node, term uint64) uint64 {
 
 func TestConfirmedByHeartbeats(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		term := l.CurrentTerm()
@@ -50,7 +49,7 @@ func TestConfirmedByHeartbeats(t *testing.T) {
 // A single node is confirmed immediately.
 func TestConfirmedAlone(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a")
 		l := g.awaitLeader()
 		term := l.CurrentTerm()
@@ -71,7 +70,7 @@ func TestConfirmedAlone(t *testing.T) {
 // gets this wrong.
 func TestLateAnswersDoNotConfirm(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		term := l.CurrentTerm()
@@ -97,7 +96,7 @@ func TestLateAnswersDoNotConfirm(t *testing.T) {
 // Responses from nonvoters prove nothing, because the voters may follow another leader.
 func TestNonvotersDoNotConfirm(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		for _, id := range []string{"d", "e"} {
@@ -133,7 +132,7 @@ func TestNonvotersDoNotConfirm(t *testing.T) {
 // A partitioned leader is never confirmed again in that term, not even by responses in a later term.
 func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		old := g.awaitLeader()
 		term, mark := old.CurrentTerm(), uint64(0)
@@ -176,7 +175,7 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 // An asymmetric partition: the leader can send but not receive.
 func TestLeaderWithoutResponsesStepsDown(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		old := g.awaitLeader()
 		for _, f := range g.followersOf(old) {
@@ -193,7 +192,7 @@ func TestLeaderWithoutResponsesStepsDown(t *testing.T) {
 
 func TestThousandsWait(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		term := l.CurrentTerm()
@@ -215,7 +214,7 @@ func TestThousandsWait(t *testing.T) {
 
 func TestReadIndex(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]

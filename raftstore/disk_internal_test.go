@@ -8,11 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // recordingStore records the writes to a stable store in order, and can fail them.
@@ -73,7 +72,7 @@ func TestVoteIsWrittenCandidateFirst(t *testing.T) {
 // watchedStable relies on the names of raft's keys. This test fails if a raft release renames them.
 func TestKeysOfRaft(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRecord()
 		s := singleNode(t, r)
 		defer s.Close()
@@ -179,7 +178,7 @@ func TestFaults(t *testing.T) {
 // detected after it resumes.
 func TestStarvedProcessIsNoFault(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var faults, late atomic.Int64
 		d := newDisk(time.Second, func(error) { faults.Add(1) })

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // With a hung disk, a leader would lead forever and a follower would never vote. Both report a fault, at the
@@ -20,7 +19,7 @@ func TestDiskHangs(t *testing.T) {
 	}
 	for name, victim := range victims {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				g := newGroup(t, "a", "b", "c")
 				l := g.awaitLeader()
 				v := victim(g, l)
@@ -47,7 +46,7 @@ func TestDiskHangs(t *testing.T) {
 
 func TestSlowDiskIsNoFault(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		for range 5 {
@@ -62,7 +61,7 @@ func TestSlowDiskIsNoFault(t *testing.T) {
 // A follower catches up after a transient write failure. With raft's pipeline it would lag forever.
 func TestFollowerDiskFailsForAMoment(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]
@@ -83,7 +82,7 @@ func TestFollowerDiskFailsForAMoment(t *testing.T) {
 
 func TestFollowerDiskFails(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]
@@ -103,7 +102,7 @@ func TestFollowerDiskFails(t *testing.T) {
 
 func TestDiskCannotBeRead(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]
@@ -120,7 +119,7 @@ func TestDiskCannotBeRead(t *testing.T) {
 // Heartbeats are answered while the disk is busy, so slow followers do not depose the leader.
 func TestSlowFollowersKeepTheirLeader(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		term := l.CurrentTerm()
@@ -143,7 +142,7 @@ func TestSlowFollowersKeepTheirLeader(t *testing.T) {
 // Accepted entries survive a rolling restart and a simultaneous restart of all nodes.
 func TestRestart(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		var entries []string
 		for _, e := range numberedEntries(12) {
@@ -169,7 +168,7 @@ func TestRestart(t *testing.T) {
 // keep accepting writes.
 func TestHangingLeaderIsStillConfirmed(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		l.disk.Hang()

@@ -5,10 +5,10 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // lostCommit is a group in which only the witness knows that the entry "lost" was committed.
@@ -100,7 +100,7 @@ func TestDroppedCommits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var trailingLogs uint64
 				if s.compacted {
 					trailingLogs = 1
@@ -134,7 +134,7 @@ func TestDroppedCommits(t *testing.T) {
 // A node that discards its log must not take the quorum with it.
 func TestDivergedNodeKeepsTheQuorum(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := loseCommit(t, 0, false)
 		c.stopNode(c.reverted.id)
 		time.Sleep(2 * time.Second)
@@ -152,7 +152,7 @@ func TestDivergedNodeKeepsTheQuorum(t *testing.T) {
 // Truncating uncommitted entries, compacting and catching up by a snapshot drop nothing that was committed.
 func TestOrdinaryTruncationIsNoProblem(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroupOnFiles(t, 3, "a", "b", "c")
 		for round := range 4 {
 			g.finalEntries()

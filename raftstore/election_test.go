@@ -2,16 +2,16 @@ package raftstore_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // A leader stays when all messages are delayed, as on overloaded machines. Another leader would be just as slow.
 func TestBusyLeaderStays(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		term := l.CurrentTerm()
@@ -27,7 +27,7 @@ func TestBusyLeaderStays(t *testing.T) {
 func TestLostLeaderIsReplacedSoon(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		for range 10 {
 			time.Sleep(30 * time.Second)

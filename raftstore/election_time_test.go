@@ -3,10 +3,10 @@ package raftstore_test
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestElectionTime logs how long the group is without a leader on healthy disks, in virtual time. To compare with an
@@ -14,7 +14,7 @@ import (
 func TestElectionTime(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		g.network.SetLatency(time.Millisecond)
 		times := make([]time.Duration, 300)

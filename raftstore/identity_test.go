@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // newSupervisedGroup starts a group whose nodes run Supervise, as those of a witness do.
@@ -82,7 +82,7 @@ func (g *group) awaitAllVoters() string {
 func TestEmptiedNodeDoesNotVote(t *testing.T) {
 	for name, listed := range map[string]bool{"with the list of first members": true, "without": false} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				g := newSupervisedGroup(t, nil, "a", "b", "c")
 				id := g.awaitAllVoters()
 				g.stopNode("c")
@@ -111,7 +111,7 @@ func TestEmptiedNodeDoesNotVote(t *testing.T) {
 // A wiped node receives no entries while it is a voter, and regains its vote only after catching up.
 func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, func(o *raftstore.Options) { o.TrailingLogs = 1 }, "a", "b", "c")
 		g.network.SetLatency(10 * time.Millisecond)
 		l := g.awaitLeader()
@@ -139,7 +139,7 @@ func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
 // A leader whose only response comes from a wiped node may have been deposed with that node's lost vote.
 func TestEmptiedNodeFillsNoQuorum(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)
@@ -154,7 +154,7 @@ func TestEmptiedNodeFillsNoQuorum(t *testing.T) {
 
 func TestTwoEmptiedNodesFoundNothing(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		g.propose(g.awaitLeader(), "kept")
 		g.awaitSettled([]string{"kept"}, g.nodes["a"])
@@ -175,7 +175,7 @@ func TestTwoEmptiedNodesFoundNothing(t *testing.T) {
 // With all disks empty there is nothing to lose. The first start waits for a node that is late, and for restarts.
 func TestFoundingWaitsForAllNodes(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		former := g.awaitAllVoters()
 		g.wipeNode("a", "b", "c")
@@ -195,7 +195,7 @@ func TestFoundingWaitsForAllNodes(t *testing.T) {
 // A single-node group has grown, but the founder's bootstrap list still has only itself.
 func TestEmptiedSoleFounderRejoins(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a")
 		entries := numberedEntries(600) // its first batch ends while it is the only member
 		g.propose(g.awaitLeader(), entries...)
@@ -228,7 +228,7 @@ func TestEmptiedSoleFounderRejoins(t *testing.T) {
 // recovery.
 func TestEmptiedFoundersRememberLaterMembers(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		for _, id := range []string{"d", "e"} {
 			g.addNode(id, nil)
@@ -250,7 +250,7 @@ func TestEmptiedFoundersRememberLaterMembers(t *testing.T) {
 // A node of another group runs under a member's name and address, with a higher term and a longer log.
 func TestNodeOfAnotherGroup(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		other := newSupervisedGroup(t, nil, "a", "b", "c")
 		for range 3 {
 			if err := other.awaitLeader().TransferLeadership(t.Context(), ""); err != nil {
@@ -282,7 +282,7 @@ func TestNodeOfAnotherGroup(t *testing.T) {
 // Two old nodes return after the restored group has grown, so the sole-voter rule no longer protects it.
 func TestRestoredGroupMeetsUnrestoredNodes(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		former := g.awaitAllVoters()
 		g.finalEntries()
@@ -321,7 +321,7 @@ func onDirectories(t *testing.T) func(*raftstore.Options) {
 
 func TestDirectoryIdentity(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, onDirectories(t), "a", "b", "c")
 		g.awaitAllVoters()
 		for id := range g.nodes {
@@ -360,7 +360,7 @@ func TestDirectoryIdentity(t *testing.T) {
 // Directories of older releases have no identity file. The group gets an identity once every member has answered.
 func TestMigration(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, onDirectories(t), "a", "b", "c")
 		g.finalEntries()
 		for id := range g.nodes {

@@ -13,8 +13,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 type nopMachine struct{}
@@ -58,7 +56,7 @@ func singleNode(t *testing.T, r *recordingStore) *Store {
 // first leadership must still end, because its term may be over.
 func TestLeadershipLostAndWonUnseen(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := singleNode(t, newRecord())
 		ctx, cancel := context.WithCancel(t.Context())
 		var began, ended int

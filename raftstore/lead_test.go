@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // leadRecorder runs Lead on a node, records the terms, and fails the test if two overlap.
@@ -76,7 +75,7 @@ func (o *leadRecorder) heldTerms() []uint64 {
 // A new leader sees every acknowledged entry, and is confirmed in its own term.
 func TestLeadBeginsAfterBarrier(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		var mu sync.Mutex
 		var accepted []string
@@ -117,7 +116,7 @@ func TestLeadBeginsAfterBarrier(t *testing.T) {
 // A term's work is canceled and awaited, even if its node is reelected first.
 func TestLeadWaitsForPreviousTerm(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		o := startLead(t, l, nil)
@@ -147,7 +146,7 @@ func TestLeadWaitsForPreviousTerm(t *testing.T) {
 
 func TestLeadEnds(t *testing.T) {
 	t.Run("with its context", func(t *testing.T) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			g := newGroup(t, "a")
 			l := g.awaitLeader()
 			ctx, cancel := context.WithCancel(t.Context())
@@ -163,7 +162,7 @@ func TestLeadEnds(t *testing.T) {
 		})
 	})
 	t.Run("with the store", func(t *testing.T) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			g := newGroup(t, "a")
 			l := g.awaitLeader()
 			o := startLead(t, l, nil)
@@ -180,7 +179,7 @@ func TestLeadEnds(t *testing.T) {
 // After a failed leadership transfer, the node keeps leading.
 func TestTransferThatFails(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		o := startLead(t, l, nil)

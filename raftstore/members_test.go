@@ -6,16 +6,16 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // With a compacted log, a new node gets a snapshot, then the later entries, and only then a vote.
 func TestAddServer(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := &group{}
 		*g = *newGroup(t, "a")
 		l := g.awaitLeader()
@@ -60,7 +60,7 @@ func TestAddServer(t *testing.T) {
 // members know the new voter.
 func TestAddServerWaitsForAllMembers(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		slow := g.followersOf(l)[0]
@@ -80,7 +80,7 @@ func TestAddServerWaitsForAllMembers(t *testing.T) {
 // An unreachable or misnamed node is refused before anything is changed.
 func TestAddUnreachableServer(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		last := l.Status().Last
@@ -127,7 +127,7 @@ func TestAddUnreachableServer(t *testing.T) {
 // A node that responds but does not catch up gets no vote, which would only raise the quorum. It is removed again.
 func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		d := g.addNode("d", func(o *raftstore.Options) { o.StallLimit = time.Hour })
@@ -183,7 +183,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 
 func TestChangesAreTheLeaders(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]
@@ -203,7 +203,7 @@ func TestChangesAreTheLeaders(t *testing.T) {
 
 func TestRemoveServer(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]
@@ -240,7 +240,7 @@ func TestRemoveServer(t *testing.T) {
 
 func TestTransferLeadership(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		for range 5 {
 			l := g.awaitLeader()
@@ -263,7 +263,7 @@ func TestTransferLeadership(t *testing.T) {
 // A node that lacks entries is not handed the leadership, and proposals do not wait for it.
 func TestTransferToNodeBehind(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f, other := g.followersOf(l)[0], g.followersOf(l)[1]
@@ -306,7 +306,7 @@ func TestTransferToNodeBehind(t *testing.T) {
 
 func TestTransferWithoutCandidate(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c", "d", "e")
 		l := g.awaitLeader()
 		time.Sleep(time.Second)
@@ -331,7 +331,7 @@ func TestTransferWithoutCandidate(t *testing.T) {
 			t.Errorf("after %v: %v", took, err)
 		}
 	})
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		if err := newGroup(t, "a").awaitLeader().TransferLeadership(t.Context(), ""); err == nil {
 			t.Error("transfer succeeded without an eligible target")
 		}
@@ -341,7 +341,7 @@ func TestTransferWithoutCandidate(t *testing.T) {
 // Only one transfer runs at a time. This one fails, because its target is up to date but cannot vote.
 func TestSecondTransfer(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		time.Sleep(time.Second)
@@ -363,7 +363,7 @@ func TestSecondTransfer(t *testing.T) {
 
 func TestAddressChange(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]
@@ -392,7 +392,7 @@ func TestAddressChange(t *testing.T) {
 
 func TestStatus(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func must(t *testing.T, err error) {
@@ -88,7 +88,7 @@ func TestFilesChangeUnderARunningNode(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				g := newGroupOnFiles(t, 0, "a", "b", "c")
 				g.finalEntries()
 				n := g.followersOf(g.awaitLeader())[0]
@@ -143,7 +143,7 @@ func replaceAllLogs(t *testing.T, replace func(n *node, oldLog []byte)) *group {
 
 func TestLogsOfAllNodesReplacedLoseNothing(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := replaceAllLogs(t, func(n *node, old []byte) { must(t, raftstore.WriteFile(n.path("raft.db"), old)) })
 		if entries := g.finalEntries(); !slices.Contains(entries, "latest") {
 			t.Errorf("the entries are %q", entries)
@@ -157,7 +157,7 @@ func TestLogsOfAllNodesReplacedLoseNothing(t *testing.T) {
 
 func TestLogsOfAllNodesOverwrittenCanBeRecovered(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var last *node
 		g := replaceAllLogs(t, func(n *node, old []byte) {
 			overwriteLog(t, n, old)
@@ -173,7 +173,7 @@ func TestLogsOfAllNodesOverwrittenCanBeRecovered(t *testing.T) {
 
 func TestDeletedSnapshotIsReplaced(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroupOnFiles(t, 1, "a")
 		n, entries := g.awaitLeader(), numberedEntries(3)
 		g.propose(n, entries...)
@@ -192,7 +192,7 @@ func TestDeletedSnapshotIsReplaced(t *testing.T) {
 // no other node calls it.
 func TestEmptiedFirstNodeFoundsNothing(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroupOnFiles(t, 0, "a")
 		a := g.awaitLeader()
 		a.wantProblems(t)

@@ -5,9 +5,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestDiskSpeed(t *testing.T) {
@@ -20,7 +19,7 @@ func TestDiskSpeed(t *testing.T) {
 		{"TTTTssss....", "...TTTTssss."},
 		{"EEEE....", "...EEEE."},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var d diskSpeed
 			got := ""
 			for _, letter := range test.syncs {
@@ -47,7 +46,7 @@ func TestDiskSpeed(t *testing.T) {
 }
 
 func TestHungMeasurement(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var d diskSpeed
 		d.measure(func() error {
 			time.Sleep(hungSyncTimeout)

@@ -10,12 +10,11 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestProposeReachesEveryNode(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		entries := numberedEntries(100)
@@ -31,7 +30,7 @@ func TestProposeReachesEveryNode(t *testing.T) {
 
 func TestProposeRefused(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]
@@ -59,7 +58,7 @@ func TestProposeRefused(t *testing.T) {
 // committed.
 func TestProposeOutcomeUnknown(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		old := g.awaitLeader()
 		g.network.Isolate(old.id)
@@ -76,7 +75,7 @@ func TestProposeOutcomeUnknown(t *testing.T) {
 
 func TestProposeGivenUp(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		g.network.Isolate(l.id)
@@ -91,7 +90,7 @@ func TestProposeGivenUp(t *testing.T) {
 // After a failed local write, the outcome is unknown.
 func TestProposeOnFailingDisk(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		l.disk.FailWrites(errors.New("no space"))
@@ -104,7 +103,7 @@ func TestProposeOnFailingDisk(t *testing.T) {
 
 func TestProposeConcurrently(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		entries := numberedEntries(2000)
@@ -125,7 +124,7 @@ func TestProposeConcurrently(t *testing.T) {
 // Close completes all pending calls and leaks no goroutine, which would block the synctest bubble.
 func TestCloseWhileBusy(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		g.network.Isolate(l.id)

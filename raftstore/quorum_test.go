@@ -4,10 +4,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
@@ -23,7 +23,7 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 		"emptied": func(g *group, id string) { g.wipeNode(id); g.startNode(id) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				g := newGroup(t, "a", "b", "c")
 				l := g.awaitLeader()
 				healthy, lost := g.followersOf(l)[0], g.followersOf(l)[1]
@@ -59,7 +59,7 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 // A node that already runs at its new address counts, although the leader has not yet replicated to it there.
 func TestMoveWhileAnotherNodeIsDown(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		f := g.followersOf(l)[0]
@@ -85,7 +85,7 @@ func TestMoveWhileAnotherNodeIsDown(t *testing.T) {
 // Of five nodes with one down, two may be removed one after the other, but not three at once.
 func TestConcurrentRemovals(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c", "d", "e")
 		g.network.SetLatency(time.Millisecond)
 		l := g.awaitLeader()

@@ -3,10 +3,10 @@ package raftstore_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // timeElection loses the leader, and returns the time until another has committed an entry.
@@ -47,7 +47,7 @@ func TestElectionOnSlowDisks(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%d", test.syncMillis), func(t *testing.T) {
 			t.Parallel()
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				ids := []string{"a", "b", "c", "d", "e"}[:len(test.syncMillis)]
 				g := newGroup(t, ids...)
 				g.network.SetLatency(time.Millisecond)
@@ -72,7 +72,7 @@ func TestElectionOnSlowDisks(t *testing.T) {
 // Neither earlier failed elections nor a long time without a quorum slow the next election.
 func TestBackoffEnds(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		g.finalEntries()
 		setSyncTime := func(d time.Duration) {

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // slowLayer receives 16 KiB a second on each connection.
@@ -30,7 +30,7 @@ func (c slowConn) Read(p []byte) (int, error) {
 func TestCatchUpOnSlowLink(t *testing.T) {
 	for name, snapshot := range map[string]bool{"entries": false, "snapshot": true} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				g := newSupervisedGroup(t, func(o *raftstore.Options) { o.TrailingLogs = 1 }, "a", "b", "c")
 				g.awaitAllVoters()
 				l := g.awaitLeader()

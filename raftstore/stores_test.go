@@ -12,7 +12,6 @@ import (
 
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // onFiles starts a single node with its state in a directory.
@@ -31,7 +30,7 @@ func onFiles(t *testing.T, dir string, change func(*raftstore.Options)) (*group,
 
 func TestFilesSurvive(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "raft")
 		g, n := onFiles(t, dir, func(o *raftstore.Options) { o.TrailingLogs = 5 })
 		entries := numberedEntries(60)
@@ -59,7 +58,7 @@ func TestFilesSurvive(t *testing.T) {
 // Everything is in the snapshot, and no entry comes after it: the node knows that its state is complete.
 func TestReadAfterSnapshot(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g, n := onFiles(t, t.TempDir(), nil)
 		g.propose(g.awaitLeader(), numberedEntries(10)...)
 		if err := n.Snapshot(t.Context()); err != nil {
@@ -80,7 +79,7 @@ func TestReadAfterSnapshot(t *testing.T) {
 // The machine's error for a snapshot from a newer release must reach the user.
 func TestSnapshotThatTheMachineRefuses(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, trailing := range []uint64{0, 5} { // with and without a log that reaches back
 			dir := t.TempDir()
 			g, n := onFiles(t, dir, func(o *raftstore.Options) { o.TrailingLogs = trailing })
@@ -117,7 +116,7 @@ func (oldMachine) Restore(io.Reader) error { return errors.New("upgrade this nod
 
 func TestDirectoryInUse(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		g, n := onFiles(t, dir, nil)
 		_, err := tryOpen(t, g, n.options)
@@ -173,7 +172,7 @@ func TestFormat(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				dir := t.TempDir()
 				for file, text := range test.files {
 					path := filepath.Join(dir, file)
@@ -209,7 +208,7 @@ func TestFormat(t *testing.T) {
 // Every node may always be started with the bootstrap list, which takes effect only once.
 func TestBootstrapCountsOnce(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
 		g.addNode("d", nil)
@@ -251,7 +250,7 @@ func TestOpenRefuses(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				host := raftstoretest.NewNetwork().Host("z")
 				stream, err := host.Stream(1)
 				if err != nil {

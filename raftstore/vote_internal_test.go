@@ -4,13 +4,12 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // slowVotes delays writes, so that a message that does not wait for one overtakes it.
@@ -89,7 +88,7 @@ func TestCrashAfterVote(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				dir := t.TempDir()
 				s, bolt := openVoter(t, dir)
 				before, _ := bolt.lastTransaction()

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // farGroup starts three nodes with WideTiming and the given latency.
@@ -27,7 +27,7 @@ func TestFarLeaderStays(t *testing.T) {
 	need.Time(t)
 	for _, roundTrip := range []time.Duration{200 * time.Millisecond, 300 * time.Millisecond} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				g := farGroup(t, roundTrip)
 				l := g.awaitLeader()
 				term := l.CurrentTerm()
@@ -73,7 +73,7 @@ func TestFarLeaderStays(t *testing.T) {
 func TestFarLeaderIsReplaced(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := farGroup(t, 200*time.Millisecond)
 		var took []time.Duration
 		for range 200 {

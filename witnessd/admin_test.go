@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -17,14 +18,13 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestAdminCalls calls every method of AdminService, through the leader and through a follower.
 func TestAdminCalls(t *testing.T) {
 	for _, by := range []string{"leader", "follower"} {
 		t.Run(by, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				w, a, _ := armedPair(t)
 				node := w.waitLeader()
 				if by == "follower" {
@@ -376,7 +376,7 @@ func (c calls) checkRemove() {
 // leader change.
 func TestWatchPairs(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
 		node := w.anyFollower()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -432,7 +432,7 @@ func TestWatchPairs(t *testing.T) {
 // TestWatchProcedureOverLeaders: a watch delivers the procedure's outcome across a leader change.
 func TestWatchProcedureOverLeaders(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		node, leader := w.anyFollower(), w.waitLeader()
 		b.leave() // its session is with the leader
@@ -464,7 +464,7 @@ func TestWatchProcedureOverLeaders(t *testing.T) {
 // TestLongAnswer: a follower forwards responses larger than any heartbeat, such as a list of thousands of pairs.
 func TestLongAnswer(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		leader := w.waitLeader()
 		databases := make([]*witnessv1.DatabaseState, 200)

@@ -3,16 +3,16 @@ package witnessd_test
 import (
 	"regexp"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	screens "github.com/witnessd/witnessd/internal/view"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // The advice of the leader reaches the screens, also through a node that forwards.
 func TestAdviceAsHostsAreLost(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		expect := func(want string) {
 			t.Helper()

@@ -4,18 +4,18 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestArrivals: through any node, creating a pair reports the state of each host and suggests names for a
 // misspelled one.
 func TestArrivals(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.startAgent("db2", w.ids...) // connected, but in no pair
 		w.enrollHost("db3")
@@ -71,7 +71,7 @@ func TestArrivals(t *testing.T) {
 // TestArrivalKeepsOtherPairs: a shared host does not reveal the name of a pair that the user may not see.
 func TestArrivalKeepsOtherPairs(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		a := w.startAgent("a", w.waitLeader())
 		time.Sleep(time.Second)
@@ -104,7 +104,7 @@ func TestArrivalKeepsOtherPairs(t *testing.T) {
 // TestArrived: a host that has announced itself needs no arrival diagnosis.
 func TestArrived(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
 		for _, h := range w.getPair(w.waitLeader()).GetHosts() {
 			if h.GetArrival() != nil {

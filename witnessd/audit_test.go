@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // findAuditEvent returns the newest audit event of a call whose request contains words.
@@ -29,7 +29,7 @@ func (w *world) findAuditEvent(call, words string) *witnessv1.Event {
 // audited refusals is used up.
 func TestNoChangeWithoutARecord(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		admin := w.adminClient(w.waitLeader())
 		for range 50 {
@@ -79,7 +79,7 @@ func TestNoChangeWithoutARecord(t *testing.T) {
 // TestNoCertificateWithoutARecord: a certificate could not be revoked without its serial number in the history.
 func TestNoCertificateWithoutARecord(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		leader := w.waitLeader()
 		k := w.pki.keeperFor(identity.Identity{Kind: identity.Host, Name: "db1"})
@@ -113,7 +113,7 @@ func TestNoCertificateWithoutARecord(t *testing.T) {
 // TestRecordIsWhole: an audit record has the base revision and the complete accepted request.
 func TestRecordIsWhole(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		before := w.getPair(w.waitLeader()).GetRevision()
 		if _, err := w.adminClient(w.anyFollower()).Pause(t.Context(), &witnessv1.PauseRequest{Pair: "sales"}); err != nil {

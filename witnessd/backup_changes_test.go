@@ -5,16 +5,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
 // TestEveryNodeBacksUpAChange includes a node that stops after it has applied the change, but before its backup.
 func TestEveryNodeBacksUpAChange(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		time.Sleep(15 * time.Second)
 		d.createPair("n1", "second", "c", "d")

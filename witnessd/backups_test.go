@@ -13,9 +13,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -124,7 +124,7 @@ func (r *backupRun) wantCurrent(t *testing.T) int {
 }
 
 func TestBurstOfChangesSharesBackups(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := startBackups(t, func(*backupRun) error {
 			time.Sleep(time.Second)
 			return nil
@@ -141,7 +141,7 @@ func TestBurstOfChangesSharesBackups(t *testing.T) {
 }
 
 func TestFailedBackupIsRetriedEveryMinute(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := startBackups(t, func(r *backupRun) error {
 			if n := r.snapshots.Load(); n == 2 || n == 3 {
 				return io.ErrShortWrite
@@ -161,7 +161,7 @@ func TestFailedBackupIsRetriedEveryMinute(t *testing.T) {
 
 // A replica is removed during a backup and added again afterwards, so the digest is as it was before that backup.
 func TestChangeDuringBackupIsUndone(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := startBackups(t, func(r *backupRun) error {
 			if r.snapshots.Load() == 1 {
 				r.value.Store(1)

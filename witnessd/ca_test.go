@@ -6,12 +6,12 @@ import (
 	"encoding/pem"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // enrollHost returns the CA fingerprint in a host's token, and the certificate issued for it.
@@ -51,7 +51,7 @@ func (w *world) enrollHost(host string) (named [sha256.Size]byte, certificate *x
 // invalid.
 func TestCAReloaded(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := &world{t: t, pki: newPKI(t, "house"), logs: slog.New(slog.NewTextHandler(logged, nil))}
 		dir := t.TempDir()

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // newMirrorWorld returns a witness with a pair whose mirror, b, is in room 1.
@@ -58,7 +58,7 @@ func (w *world) expectClusterRisk(order *witnessv1.CampaignOrder, why string) {
 
 func TestDrainOfAClusterNode(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, mirror := newMirrorWorld(t)
 		b, c := w.formCluster(mirror, w.startAgent("c", "n1"))
 		drain := orderDrain("host=b")
@@ -83,7 +83,7 @@ func TestDrainOfAClusterNode(t *testing.T) {
 // TestClusterPartnerIsDrained: a drained host may be switched off at any time, so its partner must stay.
 func TestClusterPartnerIsDrained(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, mirror := newMirrorWorld(t)
 		w.createPair("n1", "other", "d", "c")
 		w.startAgent("d", "n1")
@@ -106,7 +106,7 @@ func TestClusterPartnerIsDrained(t *testing.T) {
 // TestDrainOfAClusterPlace: the cluster's hosts have no pair, and so are not among the drain's hosts.
 func TestDrainOfAClusterPlace(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _ := newMirrorWorld(t)
 		_, y := w.formCluster(w.startAgent("x", "n1"), w.startAgent("y", "n1"))
 		w.expectClusterRisk(orderDrain("host=b"), "")
@@ -118,7 +118,7 @@ func TestDrainOfAClusterPlace(t *testing.T) {
 
 func TestDrainOfSeveralPlaces(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _ := newMirrorWorld(t)
 		_, y := w.formCluster(w.startAgent("x", "n1"), w.startAgent("y", "n1"))
 		y.editReports(func(r *witnessv1.ClusterReport) { r.Place = []string{"room=1"} })
@@ -131,7 +131,7 @@ func TestDrainOfSeveralPlaces(t *testing.T) {
 // TestPlaceOfAnUnreportedClusterNode: a new leader does not know that x is in room 1.
 func TestPlaceOfAnUnreportedClusterNode(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _ := newMirrorWorld(t)
 		x, y := w.formCluster(w.startAgent("x", "n1"), w.startAgent("y", "n1"))
 		restartWithout := func(n *clusterNode) {

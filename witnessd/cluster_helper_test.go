@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/vote/votepb"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/internal/clustertest"
 )
 
@@ -118,7 +118,7 @@ func expectHolder(t *testing.T, period time.Duration, holder, other *clusterNode
 
 // scrapeClusterMetrics returns the metrics of a leader whose cluster has a warning.
 func scrapeClusterMetrics(t *testing.T) (metrics string) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		a, _ := w.formCluster(w.startAgent("a", w.waitLeader()), w.startAgent("b", "n1"))
 		a.editReports(func(r *witnessv1.ClusterReport) { r.Warnings = []*witnessv1.Warning{{Code: "x"}, {Code: "x"}} })

@@ -5,19 +5,19 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/vote"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
 // TestClusterOverLeaders: a lone node's leased vote, relayed by a follower, outlasts the loss of the leader.
 func TestClusterOverLeaders(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		pager, hooks := &receiver{}, pagerWebhook(t)
 		hooks[0].Events, hooks[0].Pairs = []string{"CLUSTER_VOTE_MOVED"}, []string{"pve"}
 		w := newWorldWith(t, hooks, pager, "n1", "n2", "n3")
@@ -57,7 +57,7 @@ func TestClusterOverLeaders(t *testing.T) {
 // TestClusterAfterRestore: the backup predates the move of the vote, which must not be given out again (rule C6).
 func TestClusterAfterRestore(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		w.waitLeader()
 		a, b := w.formCluster(w.startAgent("a", "n1"), w.startAgent("b", "n1"))
@@ -91,7 +91,7 @@ func TestClusterAfterRestore(t *testing.T) {
 
 func TestForceClusterAfterRecovery(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		a, _ := d.formCluster(d.a, d.b)
 		d.stopAll()
@@ -123,7 +123,7 @@ func TestForceClusterAfterRecovery(t *testing.T) {
 // TestClusterReports: an agent's warnings count, and an invalid report costs only the vote.
 func TestClusterReports(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, primary, mirror := armedPair(t)
 		a, b := w.formCluster(primary, mirror)
 		expectNotReady := func(code string) {
@@ -166,7 +166,7 @@ func TestClusterReports(t *testing.T) {
 
 func TestAdviceAfterClusterLeave(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		a, _ := w.formCluster(w.startAgent("a", w.waitLeader()), w.startAgent("b", "n1"))
 		for left, want := range map[bool]string{false: "start corosync-qdevice", true: "witnessctl cluster remove pve"} {
@@ -184,7 +184,7 @@ func TestAdviceAfterClusterLeave(t *testing.T) {
 // TestClusterPredictions: neither host has a database, and the second also runs the witness.
 func TestClusterPredictions(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		w.formCluster(w.startAgent("a", w.waitLeader()), w.startAgent("n1", "n1"))
 		admin := w.adminClient("n1")
@@ -215,7 +215,7 @@ func TestClusterPredictions(t *testing.T) {
 // TestClusterRights: a user who is limited by labels sees and changes only matching clusters, and is audited.
 func TestClusterRights(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, ctx := newTLSWorld(t), t.Context()
 		w.addCluster("pve", "a", "b", "a")
 		w.addCluster("other", "c")
@@ -255,7 +255,7 @@ func TestClusterRights(t *testing.T) {
 
 func TestAddClusterNodeRefusals(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.addCluster("pve", "x")
 		for want, request := range map[string]*witnessv1.AddClusterNodeRequest{

@@ -3,16 +3,16 @@ package witnessd_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	screens "github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestDeclaredSites(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		_, err := w.setPolicy(&witnessv1.Policy{Sites: new("north,moon")})
 		wantReason(t, err, "BAD_SPEC")
@@ -39,7 +39,7 @@ func TestDeclaredSites(t *testing.T) {
 
 func TestSiteReadinessAgreesWithWhatIf(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		w.armSite()
 		unused := "n3" // a and b each report through one node only
@@ -61,7 +61,7 @@ func TestSiteReadinessAgreesWithWhatIf(t *testing.T) {
 // Screens show the same states as hosts are lost, whether or not the node sends a condition.
 func TestConditionKeepsReleasedStates(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		w.armSite()
 		seen := map[string]bool{}

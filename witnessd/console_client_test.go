@@ -9,18 +9,18 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/console"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestConsoleChanges drains a host and drills a pair through the console's forms, to check that a real witness
 // accepts the console's requests.
 func TestConsoleChanges(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		for _, h := range []*host{a, b} {
 			h.updateReport(func(r *witnessv1.PairReport) {

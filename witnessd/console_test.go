@@ -10,10 +10,10 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestReadOnlyConsole: a follower's console shows the leader's data, is read-only, and rejects other sites. It is off
@@ -21,7 +21,7 @@ import (
 func TestReadOnlyConsole(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		w.waitLeader()
 		follower := w.anyFollower()

@@ -10,12 +10,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/ports"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestDashboard has a real Prometheus scrape a leader's metrics from before and after a failover. Every dashboard
@@ -25,7 +25,7 @@ func TestDashboard(t *testing.T) {
 		need.Program(t, program)
 	}
 	var before, after string
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, _ := armedPair(t)
 		a.updateReport(func(r *witnessv1.PairReport) {
 			r.Engine = &witnessv1.EngineState{Running: true, SystemId: "7", Commits: "held", Position: 5000,

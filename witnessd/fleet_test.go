@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/encoding/prototext"
@@ -13,13 +14,12 @@ import (
 	"github.com/witnessd/witnessd/internal/teamscope"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestTeamCampaigns: a team may start, see and stop exactly the campaigns that stay within its pairs.
 func TestTeamCampaigns(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, ctx, labels := newTLSWorld(t), t.Context(), []string{"team=payroll"}
 		admin := w.adminClient("n1")
 		if _, err := admin.CreatePair(ctx, &witnessv1.CreatePairRequest{Name: "stock", Primary: "a",
@@ -75,7 +75,7 @@ func TestTeamCampaigns(t *testing.T) {
 
 func TestDrainBindsLaterCommands(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, ctx := newWorld(t, "n1", "n2", "b"), t.Context()
 		w.createSales(w.waitLeader())
 		w.startAgent("a", "n1")
@@ -100,7 +100,7 @@ func TestDrainBindsLaterCommands(t *testing.T) {
 // TestConcurrentRemovalsKeepADrainSafe: two of five nodes can go, but after a third the quorum needs the drained b.
 func TestConcurrentRemovalsKeepADrainSafe(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3", "n4", "b")
 		w.createSales(w.waitLeader())
 		w.startAgent("a", "n1")
@@ -127,7 +127,7 @@ func TestConcurrentRemovalsKeepADrainSafe(t *testing.T) {
 func TestNodeIsFoundByItsMachine(t *testing.T) {
 	t.Parallel()
 	for second, ready := range map[string]bool{"n2-on-a": false, "n2-on-b": true} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "n1-on-a", second, "n3-on-c")
 			w.createSales(w.waitLeader())
 			w.startAgent("a", second)
@@ -144,7 +144,7 @@ func TestNodeIsFoundByItsMachine(t *testing.T) {
 func TestNewLeaderFindsTheNodesOfADrainedSite(t *testing.T) {
 	t.Parallel()
 	for site, safe := range map[string]bool{"site=north": true, "site=south": false} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w, ctx := newWorld(t, "n1", "n2", "n3"), t.Context()
 			w.createSales(w.waitLeader())
 			a, b := w.startAgent("a", "n1"), w.startAgent("b", "n1")
@@ -173,7 +173,7 @@ func TestNewLeaderFindsTheNodesOfADrainedSite(t *testing.T) {
 // TestClusterPartnerIsInADrainedPlace: x has no pair, so the drain of its room does not list it.
 func TestClusterPartnerIsInADrainedPlace(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _ := newMirrorWorld(t)
 		w.createPair("n1", "other", "d", "c")
 		w.startAgent("d", "n1")

@@ -12,11 +12,11 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -42,7 +42,7 @@ const (
 
 func TestGoldenDirectories(t *testing.T) {
 	if *add != "" {
-		virtualtime.Test(t, func(t *testing.T) { writeGolden(t, filepath.Join("testdata", *add)) })
+		synctest.Test(t, func(t *testing.T) { writeGolden(t, filepath.Join("testdata", *add)) })
 	}
 	all, err := filepath.Glob(filepath.Join("testdata", "v*"))
 	if err != nil || len(all) == 0 {
@@ -50,7 +50,7 @@ func TestGoldenDirectories(t *testing.T) {
 	}
 	for _, dir := range all {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { openGolden(t, dir) })
+			synctest.Test(t, func(t *testing.T) { openGolden(t, dir) })
 			restoreGolden(t, dir)
 		})
 	}

@@ -4,17 +4,17 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	statusview "github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestNodes(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		leader := w.waitLeader()
 		by := w.anyFollower()
@@ -87,7 +87,7 @@ func TestNodes(t *testing.T) {
 // TestAddNodeThatIsNotThere: the call fails immediately and changes nothing.
 func TestAddNodeThatIsNotThere(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		by, leader := w.anyFollower(), w.waitLeader()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -150,7 +150,7 @@ func TestAddNodeThatIsNotThere(t *testing.T) {
 // TestTransferToNodeBehind: a transfer that cannot succeed is refused, and no change of a pair waits for it.
 func TestTransferToNodeBehind(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		leader, behind := w.waitLeader(), w.anyFollower()
 		w.createSales(leader)
@@ -196,7 +196,7 @@ func (w *world) listPairs(by string) []*witnessv1.Pair {
 // TestRestartedNode: a restarted node keeps its state and catches up.
 func TestRestartedNode(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		w.waitLeader()
 		w.createSales("n1")

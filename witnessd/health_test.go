@@ -11,13 +11,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/witnessd/witnessd/internal/logqueue"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/internal/progress"
 )
 
@@ -81,7 +81,7 @@ func TestStuckLeaderStepsDown(t *testing.T) {
 	t.Parallel()
 	for name, recovers := range map[string]bool{"and recovers": true, "and exits": false} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				w, stuck, release, faults := stickLeader(t, "n1", "n2", "n3")
 				time.Sleep(progress.StallTimeout + time.Second)
 				leader := w.waitLeader()
@@ -108,7 +108,7 @@ func TestStuckLeaderStepsDown(t *testing.T) {
 
 func TestStuckLeaderWithoutSuccessorExits(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, _, release, faults := stickLeader(t, "n1")
 		defer close(release)
 		time.Sleep(progress.StallTimeout + time.Second)
@@ -122,7 +122,7 @@ func TestStuckLeaderWithoutSuccessorExits(t *testing.T) {
 // block Raft's main goroutine, so the disk's own fault is ignored.
 func TestLeaderWithStuckRaftExits(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, exited := &world{t: t}, new(atomic.Bool)
 		w.onFault = func(err error) {
 			if errors.Is(err, progress.ErrRaft) {
@@ -146,7 +146,7 @@ func TestLeaderWithStuckRaftExits(t *testing.T) {
 
 func TestNodeWithoutQuorumIsNotStalled(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		leader := w.waitLeader()
 		for _, id := range w.ids {
@@ -163,7 +163,7 @@ func TestNodeWithoutQuorumIsNotStalled(t *testing.T) {
 
 func TestBlockedLogStopsNoDecision(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		unread, blocked := io.Pipe()
 		defer unread.Close()
 		w := (&world{t: t, logs: logqueue.New(blocked).Logger("debug", "text")}).startNodes("n1", "n2", "n3")

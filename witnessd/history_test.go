@@ -11,13 +11,13 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 var (
@@ -32,7 +32,7 @@ func TestHistories(t *testing.T) {
 	for seed := *historySeed; seed < *historySeed+uint64(*histories); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			var h *history
-			virtualtime.Test(t, func(t *testing.T) { h = runScenario(t, seed) })
+			synctest.Test(t, func(t *testing.T) { h = runScenario(t, seed) })
 			h.checkLinearizable(t, seed)
 		})
 	}

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // hookResults returns the results of the hooks after done, up to last.
@@ -52,7 +52,7 @@ func (w *world) hookEvents() []*witnessv1.Event {
 // across a leader change.
 func TestHooksAreInTheHistory(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		w.createSales(w.waitLeader())
 		w.startAgent("a", w.ids...)
@@ -93,7 +93,7 @@ func TestHooksAreInTheHistory(t *testing.T) {
 func TestEndlessHooks(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		before := w.commitIndex()
 		start := time.Now()

@@ -8,10 +8,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -98,7 +98,7 @@ func runAlone(t testing.TB, network *raftstoretest.Network, web net.Listener) {
 // TestHTTPConnectionFlood: held HTTP connections block neither Prometheus nor agents.
 func TestHTTPConnectionFlood(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		w.waitLeader()
 		for range 600 {

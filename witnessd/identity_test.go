@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -18,7 +19,6 @@ import (
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -99,7 +99,7 @@ func (w *world) dialAs(id string, who identity.Identity, of *testPKI) *grpc.Clie
 // TestCertificateMetrics: the certificate problems in the status are also exported as metrics.
 func TestCertificateMetrics(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newPKI(t, "house")
 		w := (&world{t: t, pki: p}).startNodes("n1", "n2", "n3")
 		w.waitLeader()
@@ -124,7 +124,7 @@ func TestCertificateMetrics(t *testing.T) {
 // TestIdentities checks the rights of each kind of identity on real nodes with TLS, including forwarded calls.
 func TestIdentities(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		pair := w.createSales(w.waitLeader())
 		user := func(role identity.Role) identity.Identity {

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -27,7 +27,7 @@ func TestInsecureDirectory(t *testing.T) {
 		{"then with", true, open, "anybody could write to its log"},
 		{"and without again", false, open, ""},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := &world{t: t}
 			if step.tls {
 				w.pki = newPKI(t, "house")
@@ -54,7 +54,7 @@ func TestFromInsecureToTLS(t *testing.T) {
 	if _, err := witnessd.Restore(c, bytes.NewReader(backup), 7, nil); err != nil {
 		t.Fatal(err)
 	}
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes()
 		w.ids = []string{"n1"}
 		w.run("n1", c)
@@ -69,7 +69,7 @@ func TestFromInsecureToTLS(t *testing.T) {
 // than a node that is down.
 func TestStatusNamesInsecureNode(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		one := w.anyFollower()
 		shows := func(insecure bool) func() bool {

@@ -6,9 +6,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // lines is a log that can be read while it is written.
@@ -43,7 +42,7 @@ func (l *lines) linesWith(words ...string) (found []string) {
 // features, even without webhooks.
 func TestMissingNodeIsNamed(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := (&world{t: t, logs: slog.New(slog.NewTextHandler(logged, nil))}).startNodes("n1", "n2", "n3")
 		w.blockAPIFromStart("n3")

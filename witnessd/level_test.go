@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,7 +15,6 @@ import (
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
@@ -40,7 +40,7 @@ func (w *world) startOlderNode() *witnessv1.AddNodeRequest {
 // TestOlderNodeIsRefused: an older node would get a vote and then exit, which costs a one-node witness its quorum.
 func TestOlderNodeIsRefused(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		w.waitLeader()
 		add := w.startOlderNode()
@@ -68,7 +68,7 @@ func TestOlderNodeIsAddedDuringUpgrade(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
 	for delay := time.Duration(0); delay < 3*time.Second; delay += 200 * time.Millisecond {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			logged := &lines{}
 			w := (&world{t: t, logs: slog.New(slog.NewTextHandler(logged, nil))}).startNodes("n1", "n2", "n3")
 			w.blockAPIFromStart("n3")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -12,7 +13,6 @@ import (
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // openSession begins an agent's session.
@@ -45,7 +45,7 @@ func sessionError(s witnessv1.AgentService_SessionClient) error {
 // TestFloodOfHeartbeats: a flooding host is refused, and a new session does not reset its quota.
 func TestFloodOfHeartbeats(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		c := w.dialAs(w.anyFollower(), identity.Identity{Kind: identity.Host, Name: "a"}, w.pki)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -70,7 +70,7 @@ func TestFloodOfHeartbeats(t *testing.T) {
 func TestLargeHeartbeats(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		good := w.startAgent("a", w.anyFollower())
 		w.startAgent("b", w.waitLeader())
@@ -120,7 +120,7 @@ func TestLargeHeartbeats(t *testing.T) {
 // TestSessionsOfOneHost: sessions per host and node are limited, without affecting other hosts.
 func TestSessionsOfOneHost(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		w.waitLeader()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -155,7 +155,7 @@ func TestSessionsOfOneHost(t *testing.T) {
 // TestEnrolmentRate: enrollments above the rate limit must retry, and their tokens stay valid.
 func TestEnrolmentRate(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		const hosts = 30
 		var asked []*witnessv1.EnrollRequest

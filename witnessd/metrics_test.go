@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
@@ -21,7 +22,6 @@ import (
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // scrapeMetrics reads the metrics of a node, as Prometheus does.
@@ -96,7 +96,7 @@ func (w *world) reportAsDuplicate(t *testing.T, host, node string) {
 func TestPairMetrics(t *testing.T) {
 	need.Time(t)
 	optional := scrapeReplicaMetrics(t) + scrapeClusterMetrics(t)
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		w.startAndAbortDrill(a, b) // first, because a warning prevents a drill
 		a.updateReport(func(r *witnessv1.PairReport) {

@@ -4,17 +4,17 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	statusview "github.com/witnessd/witnessd/internal/view"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // testdata/three-nodes holds the data directories that release 99bc989, which predates witness identities, wrote
 // for a witness with two pairs. Each node is named after its address.
 func TestWitnessOfOlderReleaseGetsIdentity(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
 		unpackDir(t, filepath.Join("testdata", "three-nodes", "directories.bin"), root)
 		w := newWorld(t)

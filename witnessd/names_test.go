@@ -10,16 +10,16 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/resolver"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
 func TestUnresolvedPeersAreProblems(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var down atomic.Bool
 		p := peerNames{Resolver: resolver.New(resolver.Options{
 			Lookup: func(_ context.Context, host string) ([]netip.Addr, error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -14,14 +15,13 @@ import (
 
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestLostLeader checks guarantee G3: losing the leader changes no pair, and agents see only a brief gap in
 // answers.
 func TestLostLeader(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, _ := armedPair(t)
 		leader := w.waitLeader()
 		before := w.getPair(leader)
@@ -49,7 +49,7 @@ func TestLostLeader(t *testing.T) {
 // TestStoppedLeader: a stopping leader transfers the leadership, and its agents move to other nodes.
 func TestStoppedLeader(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t) // b's session is with the leader
 		leader := w.waitLeader()
 		granted := a.leaseCount()
@@ -68,7 +68,7 @@ func TestStoppedLeader(t *testing.T) {
 // TestNoLeader: without a quorum heartbeats go unanswered and calls fail promptly. Service resumes afterwards.
 func TestNoLeader(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, _ := armedPair(t)
 		for _, id := range w.ids {
 			w.net.Isolate(id)
@@ -128,7 +128,7 @@ func (w *world) healthStatus(id, service string) healthv1.HealthCheckResponse_Se
 // TestForwardedOnce: a forwarded call is not forwarded again.
 func TestForwardedOnce(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "witness-passed-on-by", "n9")
 		node := w.anyFollower()
@@ -144,7 +144,7 @@ func TestForwardedOnce(t *testing.T) {
 // TestFailover covers the scenario "primary host lost", with both agents on followers.
 func TestFailover(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		watch := w.watchEvents(w.anyFollower())
 		a.setSilent(true)
@@ -202,7 +202,7 @@ func (w *world) watchEvents(by string) func() []string {
 // TestHostClaimed: of two agents with one host name the second is refused, also over a relay, and counted once.
 func TestHostClaimed(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
 		conn := w.dial(w.anyFollower(), "impostor")
 		defer conn.Close()
@@ -231,7 +231,7 @@ func TestHostClaimed(t *testing.T) {
 // TestBadSession: an invalid message ends the session with a reason.
 func TestBadSession(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		w.waitLeader()
 		hello := func(host string) *witnessv1.SessionRequest {
@@ -275,7 +275,7 @@ func TestBadSession(t *testing.T) {
 // TestSingleNode: a single node works as a witness, for a trial or after a restore.
 func TestSingleNode(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		w.waitLeader()
 		w.createSales("n1")
@@ -291,7 +291,7 @@ func TestSingleNode(t *testing.T) {
 func TestManyPairs(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const pairs = 60
 		w := newWorld(t, "n1", "n2", "n3")
 		leader := w.waitLeader()

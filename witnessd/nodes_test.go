@@ -3,12 +3,12 @@ package witnessd_test
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	statusview "github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // threeNodes returns a settled witness, its leader and its two followers.
@@ -63,7 +63,7 @@ func TestUnreachableLeaderStepsDown(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				w, leader, followers := threeNodes(t)
 				if !test.third {
 					w.stop(followers[1])
@@ -97,7 +97,7 @@ func TestLeaderStays(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				w, leader, followers := threeNodes(t)
 				term := w.fullStatus(leader).GetTerm()
 				block(w, followers)
@@ -113,7 +113,7 @@ func TestLeaderStays(t *testing.T) {
 
 func TestTransferToUnreachableNode(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		w.net.BlockPort(followers[0] + ":7401")
 		w.wantParticipation(leader, followers[0], witnessv1.Participation_PARTICIPATION_ACTIVE, 3)
@@ -128,7 +128,7 @@ func TestTransferToUnreachableNode(t *testing.T) {
 
 func TestChangesKeepTheQuorum(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		w.net.BlockPort(followers[1] + ":7400") // its API still answers
 		w.wantParticipation(leader, followers[1], witnessv1.Participation_PARTICIPATION_DISCONNECTED, 2)
@@ -154,7 +154,7 @@ func TestChangesKeepTheQuorum(t *testing.T) {
 // The entries with which a term begins are never applied, and must not count as missing.
 func TestCaughtUpAfterChangeOfLeader(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, leader, _ := threeNodes(t)
 		w.stop(leader)
 		w.run(leader, w.nodeConfig(leader))
@@ -171,7 +171,7 @@ func TestCaughtUpAfterChangeOfLeader(t *testing.T) {
 // The leader's last contacts are recent, and it steps down while it waits for new ones.
 func TestStatusOfLeaderThatJustLostItsQuorum(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		for _, id := range followers {
 			w.net.BlockPort(id + ":7400")
@@ -184,7 +184,7 @@ func TestStatusOfLeaderThatJustLostItsQuorum(t *testing.T) {
 
 func TestEmptyDisk(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		stale, emptied := followers[0], followers[1]
 		w.stop(stale)
@@ -209,7 +209,7 @@ func TestEmptyDisk(t *testing.T) {
 
 func TestStatusNamesNodeOfAnotherWitness(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		other, _, _ := threeNodes(t)
 		other.stop(followers[0])

@@ -2,17 +2,17 @@ package witnessd_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/protobuf/proto"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestListOwnPairs(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		expect := func(host string, want ...*witnessv1.OwnPair) {
 			t.Helper()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -14,7 +15,6 @@ import (
 	statusview "github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // wantSpare checks how many nodes may fail, and that the status has the given texts or, without any, no problem.
@@ -42,7 +42,7 @@ func (w *world) leaderAndFollowers() (leader, one, other string) {
 // Probes raise nothing in a healthy witness, nor about a node that is down, and a start needs no time to be proven.
 func TestProbesAreQuiet(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := (&world{t: t, pki: newPKI(t, "house"), logs: slog.New(slog.NewTextHandler(logged, nil))}).startNodes("n1", "n2", "n3")
 		leader, one, other := w.leaderAndFollowers()
@@ -77,7 +77,7 @@ func TestProbesAreQuiet(t *testing.T) {
 
 func TestFollowersCannotConnect(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		leader, one, other := w.leaderAndFollowers()
 		w.net.CutBoth(one, other)
@@ -109,7 +109,7 @@ func TestFollowersCannotConnect(t *testing.T) {
 // A successor would depend on new connections to the node with the wrong clock, which may refuse every certificate.
 func TestWrongClockKeepsLeadWithoutSpare(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		leader, one, _ := w.leaderAndFollowers()
 		time.Sleep(5 * time.Second)
@@ -128,7 +128,7 @@ func TestWrongClockKeepsLeadWithoutSpare(t *testing.T) {
 // Open connections hide a certificate that the other nodes refuse, and only a follower's calls would need it.
 func TestCertificateThatPeersRefuse(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newPKI(t, "house")
 		w := (&world{t: t, pki: p}).startNodes("n1", "n2", "n3")
 		_, one, _ := w.leaderAndFollowers()
@@ -147,7 +147,7 @@ func TestCertificateThatPeersRefuse(t *testing.T) {
 
 func TestWrongClock(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, pki: newPKI(t, "house")}
 		w.pki.signs = w.pki.writeCAFiles(t.TempDir())
 		w.startNodes("n1", "n2", "n3")

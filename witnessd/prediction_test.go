@@ -4,18 +4,18 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestPredictions requests predictions for lost hosts, nodes and places through every node, including hosts that
 // have never reported.
 func TestPredictions(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		ask := func(lost ...string) *witnessv1.ListPredictionsResponse {
 			t.Helper()
@@ -79,7 +79,7 @@ func TestPredictions(t *testing.T) {
 // TestPredictionsByLabel: a user limited by labels sees no other pairs or their hosts.
 func TestPredictionsByLabel(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		c := witnessv1.NewAdminServiceClient(w.dialAs("n1", identity.Identity{
 			Kind: identity.User, Role: identity.Viewer, Name: "v", Labels: []string{"team=payroll"}}, w.pki))

@@ -5,13 +5,13 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // metricValue reads one value from a node's /metrics.
@@ -62,7 +62,7 @@ func waitClosed(c net.Conn, within time.Duration) error {
 // TestRaftTakesOnlyNodes: the Raft port accepts only nodes of this witness.
 func TestRaftTakesOnlyNodes(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1")
 		w.waitLeader()
 		node := identity.Identity{Kind: identity.Node, Name: "n9"}
@@ -112,7 +112,7 @@ func TestRaftTakesOnlyNodes(t *testing.T) {
 func TestRaftConnectionFlood(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		leader := w.waitLeader()
 		var silent []net.Conn
@@ -193,7 +193,7 @@ func (w *world) leaderOtherThan(not string) string {
 // a membership change learns of it from an unknown leader.
 func TestLaggardHearsNewNode(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		by := w.waitLeader()
 		away := w.anyFollower()

@@ -6,10 +6,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -69,7 +69,7 @@ func (d *onDisk) mustRefuse(id, want string) {
 
 func TestRecoverAfterTwoNodesAreLost(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		c := d.configOf("n1")
 		d.stop("n1")
@@ -147,7 +147,7 @@ func wantRestorable(t *testing.T, path string) {
 func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 	for name, runFor := range map[string]time.Duration{"members in the log": 0, "members in a snapshot": 15 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				d := newOnDisk(t)
 				time.Sleep(runFor) // the first backup takes a snapshot
 				before := d.getPair("n1")
@@ -189,7 +189,7 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 
 func TestRecoverWithAnUneditedConfiguration(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		d.stopAll()
 		c, second := d.configOf("n1"), d.configOf("n2")
@@ -214,7 +214,7 @@ func TestRecoveredTwiceLeavesOneWitness(t *testing.T) {
 		stops string
 	}{"the later one stops": {time.Minute, "n1"}, "of two that start together one stops": {0, "n2"}} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				d := newOnDisk(t)
 				d.stopAll()
 				faults := make(chan error, 2)
@@ -240,7 +240,7 @@ func TestRecoveredTwiceLeavesOneWitness(t *testing.T) {
 
 func TestNodesWriteBackups(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		time.Sleep(15 * time.Second)
 		s, err := d.witnessClient("n1").GetStatus(t.Context(), &witnessv1.GetStatusRequest{})
@@ -263,7 +263,7 @@ func TestNodesWriteBackups(t *testing.T) {
 // Raft takes no snapshot on a node that has applied nothing since it started.
 func TestBackupAfterRestartOfAQuietNode(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		time.Sleep(15 * time.Second)
 		id := d.anyFollower()

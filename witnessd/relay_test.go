@@ -3,6 +3,7 @@ package witnessd_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -10,13 +11,12 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestOnlyMembersRelay: a relay can report for any host, so a node certificate alone is not enough.
 func TestOnlyMembersRelay(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		leader, other := w.waitLeader(), w.anyFollower()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // followReplicaOrders is the part of a fake agent that concerns a pair with replicas.
@@ -96,7 +96,7 @@ func (w *twoSites) waitForProcedure(id string) {
 // TestExchangeAndRemoveReplica also repeats the pair's creation, as configuration management does.
 func TestExchangeAndRemoveReplica(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		request := &witnessv1.ReplaceMirrorRequest{Pair: "sales", Member: &witnessv1.Member{Host: "c", Instance: "other"}}
 		_, err := w.admin.ReplaceMirror(t.Context(), request)
@@ -131,7 +131,7 @@ func TestExchangeAndRemoveReplica(t *testing.T) {
 
 func TestPromoteReplica(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		dryRun := &witnessv1.ExplainPromotionRequest{Pair: "sales", Target: "s"}
 		if plan, err := w.admin.ExplainPromotion(t.Context(), dryRun); plan.GetBlocked() == nil {
@@ -167,7 +167,7 @@ func TestPromoteReplica(t *testing.T) {
 
 func TestSiteFailoverAsPredicted(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		moveSpare := func(site string) {
 			w.s.updateReport(func(r *witnessv1.PairReport) { r.Member.Place = []string{site} })
@@ -193,7 +193,7 @@ func TestSiteFailoverAsPredicted(t *testing.T) {
 // the healthy pair.
 func scrapeReplicaMetrics(t *testing.T) (healthy string) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		w.must(w.setPolicy(&witnessv1.Policy{Strict: new(true), Sites: new("north,east")}))
 		w.armSite()

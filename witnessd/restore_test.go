@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -33,7 +33,7 @@ func TestBackupAndRestore(t *testing.T) {
 	if _, err := witnessd.Restore(half, bytes.NewReader(backup[:100]), 0, testLog("restore")); err == nil {
 		t.Error("half a backup was restored")
 	}
-	virtualtime.Test(t, func(t *testing.T) { checkRestoredNode(t, c) })
+	synctest.Test(t, func(t *testing.T) { checkRestoredNode(t, c) })
 }
 
 // checkRestoredNode runs the node that Restore has made.
@@ -71,7 +71,7 @@ func checkRestoredNode(t *testing.T, c witnessd.Config) {
 // explains why.
 func TestRestoredAmongOldNodes(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		backup := w.takeBackup()
 		a.leave()
@@ -103,7 +103,7 @@ func TestRestoredAmongOldNodes(t *testing.T) {
 // takeBackup returns a backup with the pair sales.
 func takeBackup(t *testing.T) (backup []byte) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
 		backup = w.takeBackup()
 	})
@@ -143,7 +143,7 @@ func TestGenerationOfARestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	virtualtime.Test(t, func(t *testing.T) { // in 2000
+	synctest.Test(t, func(t *testing.T) { // in 2000
 		for _, test := range []struct {
 			generation uint64
 			want       string
@@ -169,7 +169,7 @@ func TestRestoredTwice(t *testing.T) {
 	remembered := make(map[string]*witnessv1.PairReport)
 	first := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, at := range []time.Time{first, first.Add(time.Minute)} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(time.Until(at))
 			c := restoreConfig(t)
 			if _, err := witnessd.Restore(c, bytes.NewReader(backup), 0, testLog("restore")); err != nil {

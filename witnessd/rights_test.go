@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -19,7 +20,6 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -105,7 +105,7 @@ func newKey(t *testing.T) crypto.Signer {
 // source address is logged at a limited rate.
 func TestGuessedTokens(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(logged, nil)))
 		made, err := w.enrollClient("n1").CreateToken(t.Context(), &witnessv1.CreateTokenRequest{Host: "db1"})
@@ -150,7 +150,7 @@ func TestGuessedTokens(t *testing.T) {
 // is logged.
 func TestRenewal(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(logged, nil)))
 		who := identity.Identity{Kind: identity.Host, Name: "db1"}
@@ -198,7 +198,7 @@ func TestRenewal(t *testing.T) {
 // are counted, and the log names the user.
 func TestRefusalsAreBounded(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(logged, nil)))
 		before := w.newestSequence()
@@ -228,7 +228,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 // TestExpiredUser: an expired user certificate is refused, even on an existing connection.
 func TestExpiredUser(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.pki.valid = time.Minute
 		c := witnessv1.NewAdminServiceClient(
@@ -261,7 +261,7 @@ func TestExpiredUser(t *testing.T) {
 // TestLabelledHistory: a user limited by labels gets the requested number of events, and no other pairs' names.
 func TestLabelledHistory(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.createPair("n1", "stock", "c", "d")
 		if _, err := w.adminClient("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{
@@ -296,7 +296,7 @@ func TestLabelledHistory(t *testing.T) {
 // TestStatusNamesHostsByLabel: the status lists hosts with certificate problems, filtered by the user's labels.
 func TestStatusNamesHostsByLabel(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.createPair("n1", "stock", "c", "d")
 		if _, err := w.adminClient("n1").SetLabels(t.Context(), &witnessv1.SetLabelsRequest{
@@ -331,7 +331,7 @@ func TestStatusNamesHostsByLabel(t *testing.T) {
 // unknown pair.
 func TestWatchOutlivesNoLabel(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		label := func(labels ...string) {
 			t.Helper()
@@ -374,7 +374,7 @@ func TestWatchOutlivesNoLabel(t *testing.T) {
 // TestTransferIsRecorded: a transfer is audited although the node loses the leadership by it.
 func TestTransferIsRecorded(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		if _, err := w.witnessClient("n1").TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{}); err != nil {
 			t.Fatal(err)
@@ -391,7 +391,7 @@ func TestTransferIsRecorded(t *testing.T) {
 // TestTransfersAtOnce: two concurrent transfers move the leadership only once.
 func TestTransfersAtOnce(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.net.SetLatency(20 * time.Millisecond)
 		former := w.waitLeader()
@@ -412,7 +412,7 @@ func TestTransfersAtOnce(t *testing.T) {
 // TestNodeReadRights: a node may read through another node, and a removed node cannot forward users' calls.
 func TestNodeReadRights(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		leader, follower := w.waitLeader(), w.anyFollower()
 		n := w.dialAs(follower, identity.Identity{Kind: identity.Node, Name: leader}, w.pki)

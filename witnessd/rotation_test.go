@@ -4,11 +4,11 @@ import (
 	"crypto/tls"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // leaseLeft returns how long a primary's agent may still serve on its last lease, under the default policy.
@@ -48,7 +48,7 @@ func (w *world) certSerial(id string) string {
 // no session.
 func TestRotation(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newPKI(t, "house")
 		w := (&world{t: t, pki: p}).startNodes("n1", "n2", "n3")
 		leader := w.waitLeader()

@@ -3,13 +3,13 @@ package witnessd_test
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func (w *world) listSamples(node string) []*witnessv1.SampleRound {
@@ -20,7 +20,7 @@ func (w *world) listSamples(node string) []*witnessv1.SampleRound {
 // TestSamplesOutliveNodes restarts every node in turn, the leader included, and then stops all but one.
 func TestSamplesOutliveNodes(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
 		var first *witnessv1.SampleRound
 		w.waitUntil("the pair is sampled", time.Minute, func() bool {
@@ -53,7 +53,7 @@ func TestSamplesOutliveNodes(t *testing.T) {
 
 func TestSamplesOfOtherTeamsAreHidden(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		node := w.anyFollower()
 		_, err := w.adminClient(node).SetLabels(t.Context(), &witnessv1.SetLabelsRequest{Pair: "sales", Labels: []string{"team=a"}})

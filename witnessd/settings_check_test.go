@@ -3,10 +3,10 @@ package witnessd_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // respondToChecks makes the host refuse the value "bad", until the test ends.
@@ -32,7 +32,7 @@ func (h *host) respondToChecks(t *testing.T) {
 // TestExplainConfigure: only a host's own response to this very check counts as accepted, and nothing is stored.
 func TestExplainConfigure(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		t.Cleanup(func() { time.Sleep(time.Second) }) // for respondToChecks to end
 		a.respondToChecks(t)

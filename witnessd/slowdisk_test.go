@@ -2,9 +2,8 @@ package witnessd_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // The leader and a primary are lost together, and all nodes have slow disks.
@@ -17,7 +16,7 @@ func TestFailoverOnSlowDisks(t *testing.T) {
 	} {
 		t.Run(syncTime.String(), func(t *testing.T) {
 			t.Parallel()
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, "n1", "n2", "n3")
 				leader, follower := w.waitLeader(), w.anyFollower()
 				w.createSales(leader)

@@ -5,19 +5,19 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestRefusalsHavePlainTrailers: calls and streams get each trailer once, also if a follower has forwarded them.
 func TestRefusalsHavePlainTrailers(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		for _, node := range []string{w.waitLeader(), w.anyFollower()} {
 			var unary metadata.MD
@@ -42,7 +42,7 @@ func TestRefusalsHavePlainTrailers(t *testing.T) {
 // TestLargePairsFitDefaultClient: pages and watches are limited by bytes, because a few pairs can exceed 4 MiB.
 func TestLargePairsFitDefaultClient(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		leader := w.waitLeader()
 		large := &witnessv1.DatabaseState{Name: strings.Repeat("x", 1000), Detail: strings.Repeat("y", 1000)}
@@ -85,7 +85,7 @@ func TestLargePairsFitDefaultClient(t *testing.T) {
 
 func TestClustersByPages(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		admin := w.adminClient(w.waitLeader())
 		for _, name := range []string{"c", "a", "b"} {

@@ -12,13 +12,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -87,7 +87,7 @@ func pagerWebhook(t *testing.T) []witnessd.Webhook {
 func TestWebhooksOverLeaders(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := &receiver{}
 		w := newWorldWith(t, pagerWebhook(t), r, "n1", "n2", "n3")
 		leader := w.waitLeader()
@@ -154,7 +154,7 @@ func TestWebhooksOverLeaders(t *testing.T) {
 // counts as an older one.
 func TestWebhooksWaitForEveryNode(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := &receiver{}
 		w := newWorldWith(t, pagerWebhook(t), r, "n1", "n2", "n3")
 		w.blockAPIFromStart("n3")

@@ -29,7 +29,6 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // fakeSigner is a node that signs certificates.
@@ -183,7 +182,7 @@ func TestRenewal(t *testing.T) {
 		return s.Err()
 	}
 	t.Run("in time", func(t *testing.T) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			o := &fakeSigner{house: identitytest.New(t, "house")}
 			own, log := startRenewals(t, o)
 			k := own.Identity
@@ -199,7 +198,7 @@ func TestRenewal(t *testing.T) {
 		})
 	})
 	t.Run("spread", func(t *testing.T) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var all []*fakeSigner
 			for range 30 {
 				all = append(all, &fakeSigner{house: identitytest.New(t, "house")})
@@ -216,7 +215,7 @@ func TestRenewal(t *testing.T) {
 		})
 	})
 	t.Run("no CA", func(t *testing.T) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			o := &fakeSigner{house: identitytest.New(t, "house"), refusal: refused("NO_AUTHORITY")}
 			_, log := startRenewals(t, o)
 			time.Sleep(29 * day)
@@ -230,7 +229,7 @@ func TestRenewal(t *testing.T) {
 		})
 	})
 	t.Run("fails with two certificates", func(t *testing.T) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			o := &fakeSigner{house: identitytest.New(t, "house"), refusal: refused("INTERNAL")}
 			own, log := startRenewals(t, o)
 			k := own.Identity
@@ -296,7 +295,7 @@ func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 		}, false, "private key does not match"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				started := make(chan *Own, 1)
 				var once sync.Once
 				var want []byte

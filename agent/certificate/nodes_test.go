@@ -7,17 +7,17 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // An agent keeps a CA that its node needs, and drops it once the node is renewed, though its session is older than that.
 func TestOldCADroppedAfterNodeRenewal(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		old := identitytest.New(t, "house")
 		next, n1 := old.Successor(), identity.Identity{Kind: identity.Node, Name: "n1"}
 		nodeFiles := old.Files(n1, time.Hour)

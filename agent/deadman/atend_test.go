@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/state"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // countingEngine is a database that only records its fences.
@@ -89,7 +89,7 @@ func TestAtEnd(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tt, dir := c, t.TempDir()
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
 				eng := tt.eng
 				eng.role = max(eng.role, engine.RolePrimary)

@@ -6,13 +6,13 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestGuard(t *testing.T) {
@@ -39,7 +39,7 @@ func TestGuard(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tt, dir := c, t.TempDir()
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
 				eng := tt.eng
 				eng.role = max(eng.role, engine.RolePrimary)

@@ -3,17 +3,17 @@ package doctor
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // The host's certificate expires with its CA, so advice to renew it would be wrong.
 func TestDoctorNamesExpiringCA(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const century = 100 * 365 * 24 * time.Hour
 		files := identitytest.New(t, "house").Files(identity.Identity{Kind: identity.Host, Name: "db1"}, century)
 		ca, _ := identitytest.Open(t, files, identity.Host).CAExpiry()

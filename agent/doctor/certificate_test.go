@@ -3,12 +3,12 @@ package doctor
 import (
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestCertificate: a problem that blocks the next start is an error, and one that will block a later start is a
@@ -35,7 +35,7 @@ func TestCertificate(t *testing.T) {
 			"can replace": {change: chmod(0o666, func(f identity.Files) string { return f.CA }), want: Weak},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				files := identitytest.New(t, "house").Files(identity.Identity{Kind: identity.Host, Name: "db1"}, valid)
 				if c.change != nil {
 					c.change(t, files)

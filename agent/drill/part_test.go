@@ -4,10 +4,10 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 type driller struct {
@@ -23,7 +23,7 @@ func (d driller) DrillAt(address, _ string) engine.DrillTable { return table{d.d
 func TestAbortedAtStart(t *testing.T) {
 	for _, before := range []Task{None, Write} {
 		for _, createdOn := range []string{"", "a"} {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				d, hosts := &database{}, map[string]string{"a": "a", "b": "b"}
 				p := NewPart(driller{db: d}, slog.New(slog.DiscardHandler), func() {})
 				go p.Run(t.Context())

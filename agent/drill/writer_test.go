@@ -6,10 +6,10 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // database is a table that is writable on one of two hosts.
@@ -59,7 +59,7 @@ func tablesOf(d *database) map[string]engine.DrillTable {
 
 // TestWriter measures an outage to within the write interval, and finds each lost or duplicated row.
 func TestWriter(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := &database{primary: "a"}
 		w := NewWriter(t.Context(), tablesOf(d))
 		<-w.Began()
@@ -86,7 +86,7 @@ func TestWriter(t *testing.T) {
 
 // TestCountAtOnce: the outage that a new primary has just ended is not missed.
 func TestCountAtOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := &database{primary: "a"}
 		w := NewWriter(t.Context(), tablesOf(d))
 		<-w.Began()
@@ -99,7 +99,7 @@ func TestCountAtOnce(t *testing.T) {
 
 // TestCountWithoutPrimary: Count fails at its deadline.
 func TestCountWithoutPrimary(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := &database{primary: "a"}
 		w := NewWriter(t.Context(), tablesOf(d))
 		<-w.Began()

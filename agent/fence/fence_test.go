@@ -10,7 +10,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 const budget = 190 * time.Millisecond
@@ -40,7 +39,7 @@ func (b *fixture) now() hold.Instant { return hold.Instant(time.Since(b.start)) 
 func stopSucceeds(context.Context) error { return nil }
 
 func TestEndsAtTheInstant(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, stopSucceeds)
 		defer b.Close()
 		until := b.now().Add(2700 * time.Millisecond)
@@ -54,7 +53,7 @@ func TestEndsAtTheInstant(t *testing.T) {
 }
 
 func TestWithin(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, stopSucceeds)
 		defer b.Close()
 		begun := false
@@ -97,7 +96,7 @@ func TestWithinChecksTheClock(t *testing.T) {
 }
 
 func TestShutTimesOut(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		b := newFixture(t, func(context.Context) error { <-release; return nil })
 		b.Renew(0, true)
@@ -117,7 +116,7 @@ func TestShutTimesOut(t *testing.T) {
 
 // The agent cannot observe a hung database, so the fence itself must retry.
 func TestFailedStopIsTriedAgain(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var works atomic.Bool
 		b := newFixture(t, func(context.Context) error {
 			if works.Load() {
@@ -141,7 +140,7 @@ func TestFailedStopIsTriedAgain(t *testing.T) {
 }
 
 func TestRenewalCancelsRetries(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, func(context.Context) error { return errors.New("disk does not answer") })
 		defer b.Close()
 		_ = b.Shut(t.Context())

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // fakeRules stands in for the kernel's packet filter, with virtual time.
@@ -127,7 +126,7 @@ type kernelFixture struct {
 
 func inBubble(t *testing.T, test func(t *testing.T, b *kernelFixture)) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := &kernelFixture{start: time.Now(), rules: &fakeRules{
 			opened: map[string]hold.Instant{}, fail: map[string]error{}, token: func() {}, sent: func() {},
 		}}

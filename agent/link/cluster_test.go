@@ -8,14 +8,13 @@ import (
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/internal/vote"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestClusterNodeKeepsItsLease: even in a large fleet, a cluster node has a reserve from its start. It finds the third
 // node within a lease when both of its own go silent.
 func TestClusterNodeKeepsItsLease(t *testing.T) {
 	for _, silent := range [][]string{{"n2"}, {"n2", "n1"}, {"n2", "n3"}} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t)
 			defer w.close()
 			w.end()

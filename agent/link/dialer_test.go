@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // announceLeader makes every node announce the leader.
@@ -30,7 +29,7 @@ func (w *world) sessions() (all int) {
 
 // TestSessionsWithTheLeaderAndOneMore: the third session is paused, and is dialed when one of the two is lost.
 func TestSessionsWithTheLeaderAndOneMore(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		w.announceLeader("n2")
@@ -58,7 +57,7 @@ func TestSessionsWithTheLeaderAndOneMore(t *testing.T) {
 
 // TestLeaderIsOvertaken: the leader stays preferred when the reserve answers the same heartbeat slightly sooner.
 func TestLeaderIsOvertaken(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		w.announceLeader("n2")
@@ -77,7 +76,7 @@ func TestLeaderIsOvertaken(t *testing.T) {
 // TestOneCallAfterTheOther: a starting agent needs one handshake for its first lease, and two in total. If a node
 // is slow, the agent dials others too, and closes the extra sessions later.
 func TestOneCallAfterTheOther(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		var nodes []*node
 		var endpoints []string
@@ -125,7 +124,7 @@ func TestOneCallAfterTheOther(t *testing.T) {
 
 // TestProbesAreSpread: in a large fleet, probes of the unused node are spread over time.
 func TestProbesAreSpread(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		var endpoints []string
 		var nodes []*node
@@ -171,7 +170,7 @@ func TestProbesAreSpread(t *testing.T) {
 
 // TestBothSessionsFallSilent: the third node is dialed as soon as neither of the two answers.
 func TestBothSessionsFallSilent(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		w.announceLeader("n2")
@@ -195,7 +194,7 @@ func TestBothSessionsFallSilent(t *testing.T) {
 
 // TestLateAnswers: a witness that answers late is busy, so the agent opens no more connections.
 func TestLateAnswers(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		w.announceLeader("n2")

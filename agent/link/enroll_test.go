@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
@@ -17,7 +18,6 @@ import (
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // fakeSigner is a node that serves certificate requests.
@@ -59,7 +59,7 @@ func TestNextNodeIsAsked(t *testing.T) {
 		{"no CA", refused(codes.FailedPrecondition, "NO_AUTHORITY"), "n1:7401: because (NO_AUTHORITY)"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				n, house := newNetwork(), identitytest.New(t, "house")
 				first, second := &fakeSigner{refusal: tt.refusal}, &fakeSigner{}
 				for address, o := range map[string]*fakeSigner{"n1:7401": first, "n2:7401": second} {

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestWhoDoesNotTakeWhom: a certificate failure is reported with its remedy, not as a broken pipe.
@@ -64,7 +64,7 @@ func TestWhoDoesNotTakeWhom(t *testing.T) {
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				n, house := newNetwork(), identitytest.New(t, "house")
 				who := map[string]*identity.Keeper{}
 				for name, make := range map[string]func(*testing.T, identitytest.CA) *identity.Keeper{
@@ -121,7 +121,7 @@ func TestRefusedOverTCP(t *testing.T) {
 
 // TestNetworkFailsInAHandshake: a network failure is not reported as a certificate error.
 func TestNetworkFailsInAHandshake(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		a := newHostAs(t, n, "db1", house.Keeper(identity.Host, "db1"))
 		defer a.end()

@@ -5,11 +5,11 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/link"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // replaced is a witness in which node old has gained a successor, and the file of an agent that has learned of it.
@@ -87,7 +87,7 @@ func TestLearnedNodesSurviveAReboot(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newReplaced(t)
 				learn(r)
 				r.old.stop()
@@ -100,7 +100,7 @@ func TestLearnedNodesSurviveAReboot(t *testing.T) {
 }
 
 func TestChangedEndpointsGoBeforeLearnedNodes(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newReplaced(t)
 		r.boot(r.old.address, lasting(5*time.Second))
 		if got := r.boot("mistyped.example:7401", lasting(15*time.Second)); !slices.Contains(got, "next") {
@@ -118,7 +118,7 @@ func TestChangedEndpointsGoBeforeLearnedNodes(t *testing.T) {
 }
 
 func TestEndpointWithIPv6Zone(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newReplaced(t)
 		r.next.stop()
 		r.next.address = "[fe80::1%eth0]:7401"

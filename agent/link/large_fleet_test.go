@@ -11,7 +11,6 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // newLargeFleet returns a world in which the agent is one of 10,000 hosts, and n2 is the leader of three or more nodes.
@@ -46,7 +45,7 @@ func (w *world) sendHeartbeats(next uint64, while time.Duration) uint64 {
 // first.
 func TestReserveIsDeferred(t *testing.T) {
 	for _, dead := range []string{"", "n1"} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t)
 			defer w.close()
 			next := w.sendHeartbeats(1, 5*time.Second)
@@ -74,7 +73,7 @@ func (w *world) countDials() (all int) {
 // TestRedialIsDeferred: agents use their reserve while the new leader is busiest, and do not all dial a returning
 // node at once.
 func TestRedialIsDeferred(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newLargeFleet(t)
 		defer w.close()
 		next := w.sendHeartbeats(1, 2*time.Hour)
@@ -100,7 +99,7 @@ func TestDialWhenUnanswered(t *testing.T) {
 		"calm":         {hold.Report{Epoch: 1, Calm: true}, 25 * time.Second, 112 * time.Second},
 		"clients wait": {hold.Report{Epoch: 1, AskLease: true}, 0, 17 * time.Second},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t)
 			defer w.close()
 			next := w.sendHeartbeats(1, 2*time.Hour)
@@ -124,7 +123,7 @@ func TestDialWhenUnanswered(t *testing.T) {
 // Three nodes would have none, so they are more likely busy, and are spared the handshakes.
 func TestBothNodesVanish(t *testing.T) {
 	for wantDials, moreNodes := range map[int][]string{0: nil, 1: {"n4", "n5"}} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t, moreNodes...)
 			defer w.close()
 			next := w.sendHeartbeats(1, 2*time.Hour)
@@ -151,7 +150,7 @@ func primaryNeedingLease() []link.PairReport {
 
 // TestFirstUrgentReportGoesByBothSessions: one of them may have died during the long interval.
 func TestFirstUrgentReportGoesByBothSessions(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newLargeFleet(t)
 		defer w.close()
 		next := w.sendHeartbeats(1, 2*time.Hour)
@@ -169,7 +168,7 @@ func TestFirstUrgentReportGoesByBothSessions(t *testing.T) {
 // one.
 func TestLeaderVanishes(t *testing.T) {
 	for _, next := range []string{"n1", "n3"} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t)
 			defer w.close()
 			sequence := w.sendHeartbeats(1, 2*time.Hour)

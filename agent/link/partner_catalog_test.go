@@ -14,7 +14,6 @@ import (
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func readCatalog(_ context.Context, partner, pair string, request []byte) ([]byte, error) {
@@ -26,7 +25,7 @@ func readCatalog(_ context.Context, partner, pair string, request []byte) ([]byt
 
 // TestReadCatalog: only a partner is answered, and no failure passes for an agent of an earlier release.
 func TestReadCatalog(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		a := newHostAs(t, n, "db1", house.Keeper(identity.Host, "db1"))
 		defer a.end()
@@ -71,7 +70,7 @@ func (linkOnlyPartner) Link(stream grpc.BidiStreamingServer[witnessv1.LinkReques
 }
 
 func TestReadCatalogOfFormerRelease(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		listener, credentials := identitytest.WrapListener(n.listen("db2.example:1"), house.Keeper(identity.Host, "db2"), nil)
 		server := grpc.NewServer(credentials)

@@ -5,11 +5,11 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/internal/tickle"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // fakeTracker has one client, unless its port is 0.
@@ -29,7 +29,7 @@ func (f *fakeTracker) Record(host, pair string, list []tickle.Connection) {
 
 // The mirror receives each change of the primary's clients once.
 func TestWatchClients(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, primary, mirror := newNetwork(), &fakeTracker{}, &fakeTracker{recorded: make(chan string, 100)}
 		a, b := newHostAs(t, n, "db1", nil, primary), newHostAs(t, n, "db2", nil, mirror)
 		defer a.end()
@@ -52,7 +52,7 @@ func TestWatchClients(t *testing.T) {
 
 // An agent of an earlier release is asked once, and its link stays up.
 func TestWatchClientsFormerRelease(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		former := &rawPartner{handle: func(stream linkServer) error {
 			for {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -15,7 +16,6 @@ import (
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func (h *host) description(_, pair string) []byte {
@@ -35,7 +35,7 @@ func (h *host) describe(text []byte) {
 
 // TestDescribe: a description is transferred once and after each change; an oversized one is refused.
 func TestDescribe(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
@@ -71,7 +71,7 @@ func TestDescribe(t *testing.T) {
 
 // TestDescribeKnown: a description that is known is not sent again.
 func TestDescribeKnown(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		b := newHostAs(t, n, "db2", house.Keeper(identity.Host, "db2"))
 		defer b.end()
@@ -111,7 +111,7 @@ type formerPartner struct {
 
 // TestDescribeFormerRelease: an agent without the call yields an empty description and no error.
 func TestDescribeFormerRelease(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		listener, credentials := identitytest.WrapListener(n.listen("db2.example:1"), house.Keeper(identity.Host, "db2"), nil)
 		server := grpc.NewServer(credentials)

@@ -19,7 +19,6 @@ import (
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // callAs opens a gRPC connection to a host with the given identity.
@@ -83,7 +82,7 @@ func TestWhoMayLink(t *testing.T) {
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				n, house := newNetwork(), identitytest.New(t, "house")
 				b := newHostAs(t, n, "db2", house.Keeper(identity.Host, "db2"))
 				defer b.end()
@@ -109,7 +108,7 @@ func TestWhoMayLink(t *testing.T) {
 
 // TestStrangersTakeNoRoom: the partner can still connect while an unrelated host opens as many links as it can.
 func TestStrangersTakeNoRoom(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		b := newHostAs(t, n, "db2", house.Keeper(identity.Host, "db2"))
 		defer b.end()
@@ -138,7 +137,7 @@ func TestStrangersTakeNoRoom(t *testing.T) {
 
 // TestLinksOfOne: each partner is limited to a few links.
 func TestLinksOfOne(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		b := newHostAs(t, n, "db2", house.Keeper(identity.Host, "db2"))
 		defer b.end()
@@ -168,7 +167,7 @@ func TestLinksOfOne(t *testing.T) {
 // TestFlood: a partner that sends as fast as it can is throttled before its requests reach the agent's shared
 // loop.
 func TestFlood(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		b := newHostAs(t, n, "db2", house.Keeper(identity.Host, "db2"))
 		defer b.end()
@@ -205,7 +204,7 @@ func TestFlood(t *testing.T) {
 // TestPartnerNotHeardOfYet: the host that learns of a new pair first is refused, and connects soon after the
 // other has learned of it.
 func TestPartnerNotHeardOfYet(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		a := newHostAs(t, n, "db1", house.Keeper(identity.Host, "db1"))
 		defer a.end()
@@ -235,7 +234,7 @@ func TestPartnerNotHeardOfYet(t *testing.T) {
 // TestMirrorReplaced: a replaced mirror's link is closed at its next request, and another host at the same
 // address is not mistaken for it.
 func TestMirrorReplaced(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		a := newHostAs(t, n, "db1", house.Keeper(identity.Host, "db1"))
 		defer a.end()

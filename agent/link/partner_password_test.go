@@ -11,12 +11,11 @@ import (
 	"github.com/witnessd/witnessd/internal/identitytest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestPassword: only an authenticated partner gets the password.
 func TestPassword(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		a := newHostAs(t, n, "db1", house.Keeper(identity.Host, "db1"))
 		defer a.end()
@@ -37,7 +36,7 @@ func TestPassword(t *testing.T) {
 			t.Errorf("a host without a pair got %v, %v", m, err)
 		}
 	})
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
@@ -48,7 +47,7 @@ func TestPassword(t *testing.T) {
 }
 
 func TestPasswordWaitsForANewLink(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, house := newNetwork(), identitytest.New(t, "house")
 		a := newHostAs(t, n, "db1", house.Keeper(identity.Host, "db1"))
 		defer a.end()

@@ -15,7 +15,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/link"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 type linkServer = grpc.BidiStreamingServer[witnessv1.LinkRequest, witnessv1.LinkResponse]
@@ -77,7 +76,7 @@ func TestWrongAnswers(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				n := newNetwork()
 				a := newHost(t, n, "db1")
 				defer a.end()
@@ -185,7 +184,7 @@ func TestWrongRequests(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				n := newNetwork()
 				b := newHost(t, n, "db2")
 				defer b.end()
@@ -219,7 +218,7 @@ func TestWrongRequests(t *testing.T) {
 
 // TestTooManyLinks: a caller that opens too many streams harms only itself.
 func TestTooManyLinks(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		b := newHost(t, n, "db2")
 		defer b.end()

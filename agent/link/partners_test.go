@@ -19,7 +19,6 @@ import (
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // host is one host's Partners and its recorded callbacks.
@@ -114,7 +113,7 @@ func newLinkedHosts(t *testing.T) (*network, *host, *host) {
 }
 
 func TestPartnersTalk(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
@@ -146,7 +145,7 @@ func TestPartnersTalk(t *testing.T) {
 
 // TestLinkCutAndBack: requests do not block during a partition, and the first ones after it are answered.
 func TestLinkCutAndBack(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
@@ -184,7 +183,7 @@ func TestLinkCutAndBack(t *testing.T) {
 
 // TestPartnerComesBackSoon: a partner's agent that is restarted is reached again within its back-off.
 func TestPartnerComesBackSoon(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, a, b := newLinkedHosts(t)
 		defer a.end()
 		b.end() // long enough to reach the maximum backoff
@@ -212,7 +211,7 @@ func TestPartnerComesBackSoon(t *testing.T) {
 
 // TestPartnersDoNotWaitForEachOther: one partner is a black hole, another's agent does not answer.
 func TestPartnersDoNotWaitForEachOther(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		a := newHost(t, n, "db1")
 		defer a.end()
@@ -249,7 +248,7 @@ func TestPartnersDoNotWaitForEachOther(t *testing.T) {
 // TestSlowAnswers: while the agent is busy, timed-out and superseded requests are dropped, and the newest is
 // answered.
 func TestSlowAnswers(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
@@ -276,7 +275,7 @@ func TestSlowAnswers(t *testing.T) {
 
 // TestBlockedPartner: the partner accepts the stream but does not read. Newer requests replace queued ones.
 func TestBlockedPartner(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		a := newHost(t, n, "db1")
 		defer a.end()
@@ -302,7 +301,7 @@ func TestBlockedPartner(t *testing.T) {
 
 // TestStuckSocket: a blocked connection is replaced after the response timeout, without a graceful close.
 func TestStuckSocket(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
@@ -323,7 +322,7 @@ func TestStuckSocket(t *testing.T) {
 }
 
 func TestSetPeers(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
@@ -363,7 +362,7 @@ func TestSetPeers(t *testing.T) {
 }
 
 func TestHealth(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		b := newHost(t, n, "db2")
 		defer b.end()
@@ -427,7 +426,7 @@ func TestOverTCP(t *testing.T) {
 
 // TestServeEndsWithItsListener: an agent whose partners cannot reach it must know.
 func TestServeEndsWithItsListener(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		listener := n.listen("db1.example:7412")
 		if err := listener.Close(); err != nil {

@@ -7,12 +7,11 @@ import (
 
 	"github.com/witnessd/witnessd/agent/link"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestRedialDeadConnections: no node is left to dial, and every connection is dead without an error.
 func TestRedialDeadConnections(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		w.sendHeartbeat(1, true)
@@ -35,7 +34,7 @@ func TestRedialDeadConnections(t *testing.T) {
 
 // TestRedialOncePerOutage: a witness without quorum accepts sessions and answers nothing.
 func TestRedialOncePerOutage(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		w.sendHeartbeat(1, true)
@@ -55,7 +54,7 @@ func TestRedialOncePerOutage(t *testing.T) {
 
 // TestLeavesOlderGeneration: n3 was recovered, and the two lost nodes return with a leader of their own.
 func TestLeavesOlderGeneration(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := &world{net: newNetwork(), nodes: map[string]*node{}}
 		o := link.WitnessOptions{NodesFile: link.KnownNodesFile(t.TempDir())}
 		for _, name := range []string{"n1", "n2", "n3"} {

@@ -15,11 +15,10 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestBackoff(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		a := newAgent(t, n, "n1.example:7401")
 		defer a.end()
@@ -48,7 +47,7 @@ func TestBackoff(t *testing.T) {
 
 // TestDroppedAtOnce: a node or proxy that accepts and immediately closes each session is not hammered.
 func TestDroppedAtOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		d := newNode(n, "n1")
 		defer d.stop()
@@ -69,7 +68,7 @@ func TestDroppedAtOnce(t *testing.T) {
 // TestNoWelcome: a node accepts the connection but does not respond. It may be in a reconnect storm, so it gets
 // more time than an unreachable node.
 func TestNoWelcome(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		d := newNode(n, "n1")
 		defer d.stop()
@@ -90,7 +89,7 @@ func TestNoWelcome(t *testing.T) {
 }
 
 func TestRefusedSession(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		d := newNode(n, "n1")
 		defer d.stop()
@@ -122,7 +121,7 @@ func TestRefusedSession(t *testing.T) {
 
 // TestLateRefusal: a follower repeatedly sends a Welcome and then relays the leader's refusal.
 func TestLateRefusal(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		d := newNode(n, "n1")
 		defer d.stop()
@@ -152,7 +151,7 @@ func TestLateRefusal(t *testing.T) {
 
 // TestPassingRefusal: a stopping node refuses with a reason, and is retried soon.
 func TestPassingRefusal(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		d := newNode(n, "n1")
 		defer d.stop()
@@ -177,7 +176,7 @@ func TestPassingRefusal(t *testing.T) {
 
 // TestLearnedEndpoints: one node's configured address differs from its advertised address.
 func TestLearnedEndpoints(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		nodes := []*node{newNode(n, "n1"), newNode(n, "n2"), newNode(n, "n3")}
 		var listed []*witnessv1.WitnessNode
@@ -237,7 +236,7 @@ func TestLearnedEndpoints(t *testing.T) {
 
 // TestTwoWaysToOneNode: a learned address is dropped once the node's configured address works.
 func TestTwoWaysToOneNode(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		one, two := newNode(n, "n1"), newNode(n, "n2")
 		defer one.stop()
@@ -282,7 +281,7 @@ func TestMalformed(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				n := newNetwork()
 				d := newNode(n, "n1")
 				defer d.stop()
@@ -302,7 +301,7 @@ func TestMalformed(t *testing.T) {
 
 // TestNewerWitness: an unknown value makes the pair mute, and is never misinterpreted.
 func TestNewerWitness(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		known := func(pair string) *witnessv1.PairAnswer {

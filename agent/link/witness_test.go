@@ -16,7 +16,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/link"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 type nodeStream = grpc.BidiStreamingServer[witnessv1.SessionRequest, witnessv1.SessionResponse]
@@ -258,7 +257,7 @@ func (w *world) preferredNode(t *testing.T, sequence uint64) string {
 }
 
 func TestHelloAndAnswers(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		for name, n := range w.nodes {
@@ -289,7 +288,7 @@ func TestHelloAndAnswers(t *testing.T) {
 // TestPreferredNodeIsTheFirstToAnswer: all nodes answer a heartbeat that was sent to all, and the slow node is
 // last.
 func TestPreferredNodeIsTheFirstToAnswer(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		for name, n := range w.nodes {
@@ -308,7 +307,7 @@ func TestPreferredNodeIsTheFirstToAnswer(t *testing.T) {
 }
 
 func TestPreferredNodeDies(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		w.sendHeartbeat(1, false)
@@ -335,7 +334,7 @@ func TestPreferredNodeDies(t *testing.T) {
 // TestPreferredNodeFallsSilent: the connection dies without an error; the agent notices the late answer and uses
 // all sessions.
 func TestPreferredNodeFallsSilent(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		w.sendHeartbeat(1, false)
@@ -363,7 +362,7 @@ func TestPreferredNodeFallsSilent(t *testing.T) {
 
 // TestKeepaliveIsAllowed: sessions stay up through minutes of idleness, under the server's keepalive policy.
 func TestKeepaliveIsAllowed(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		time.Sleep(10 * time.Minute)
@@ -375,7 +374,7 @@ func TestKeepaliveIsAllowed(t *testing.T) {
 
 // TestBlockedStream: one node accepts sessions but does not read.
 func TestBlockedStream(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		blocked := w.nodes["n1"]
@@ -410,7 +409,7 @@ func TestBlockedStream(t *testing.T) {
 }
 
 func TestNudge(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		defer w.close()
 		w.nodes["n2"].broadcastMessage(&witnessv1.SessionResponse{Message: &witnessv1.SessionResponse_Nudge{}})

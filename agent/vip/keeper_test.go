@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // fakeNetwork simulates a kernel that expires addresses, and neighbors that may answer probes.
@@ -140,7 +139,7 @@ func (b fixture) renewFor(d time.Duration) {
 
 func withKeeper(t *testing.T, n *fakeNetwork, o Options, test func(t *testing.T, b fixture)) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n.began = time.Now()
 		b := fixture{network: n, began: n.began}
 		o.Clock, o.network = b.now, n

@@ -12,11 +12,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // supervisor is a fake systemd notification socket.
@@ -101,7 +100,7 @@ func TestSystemdNotifications(t *testing.T) {
 func TestFedByTheLoopOnly(t *testing.T) {
 	s := newSupervisor(t, socketOf(t), 2*time.Second)
 	w := open(t, Options{})
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		turning, stop := context.WithCancel(t.Context())
 		var all sync.WaitGroup
 		began := time.Now()

@@ -20,7 +20,6 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/console"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // browser sends requests to a console with a fake witness, in virtual time.
@@ -34,7 +33,7 @@ type browser struct {
 // withBrowser runs a test with a console that shows pairs.
 func withBrowser(t *testing.T, o console.Options, pairs []*witnessv1.Pair, f func(b *browser)) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := &browser{Witness: nodetest.New(t, "w1:7401", "w2:7401"), t: t}
 		b.Fleet = b.Keeps(pairs...)
 		conn, err := client.New(client.Config{

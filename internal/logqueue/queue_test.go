@@ -9,8 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // sink is a log that can be stopped, slow or full.
@@ -52,7 +50,7 @@ func expectTrouble(t *testing.T, q *Queue, want string) {
 }
 
 func TestStoppedReader(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		out := &sink{resume: make(chan struct{}), room: -1}
 		q := New(out)
 		log, began := q.Logger("info", "json").With("node", "n1"), time.Now()
@@ -95,7 +93,7 @@ func TestStoppedReader(t *testing.T) {
 }
 
 func TestFullDisk(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		out := &sink{room: 3}
 		q := New(out)
 		_, _ = fmt.Fprintln(q, "first")
@@ -114,7 +112,7 @@ func TestFullDisk(t *testing.T) {
 }
 
 func TestLastLineOvertakesBacklog(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		out := &sink{delay: 7 * time.Millisecond, room: -1}
 		q, began := New(out), time.Now()
 		for range 10_000 {
@@ -129,7 +127,7 @@ func TestLastLineOvertakesBacklog(t *testing.T) {
 }
 
 func TestErrorIsWrittenBeforeItsCallerContinues(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		out := &sink{delay: time.Millisecond, room: -1}
 		log := New(out).Logger("info", "text")
 		log.Debug("hidden")

@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // nameServer answers from a table that the test changes.
@@ -53,7 +52,7 @@ func (s *nameServer) lookup(ctx context.Context, host string) (found []netip.Add
 func inBubble(t *testing.T, test func(t *testing.T, s *nameServer, r *Resolver)) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), FileName)
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &nameServer{}
 		r := New(Options{File: file, Lookup: s.lookup})
 		defer r.Close()
@@ -164,7 +163,7 @@ func TestLookupsAreLimited(t *testing.T) {
 }
 
 func TestChangesAreAnnounced(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s, changes := &nameServer{}, atomic.Int64{}
 		r := New(Options{Lookup: s.lookup, OnChange: func() { changes.Add(1) }})
 		defer r.Close()
@@ -217,7 +216,7 @@ func TestFiles(t *testing.T) {
 		if err := errors.Join(os.WriteFile(o.File, []byte(content), 0o600), os.WriteFile(o.ReadOnlyFile, []byte(former), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			o.Lookup = new(nameServer).lookup
 			r := New(o)
 			defer r.Close()

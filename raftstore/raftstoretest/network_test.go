@@ -8,12 +8,12 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/nettest"
 
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestConn runs the net.Conn conformance tests, in real time.
@@ -160,7 +160,7 @@ func TestNetwork(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { test(t, raftstoretest.NewNetwork()) })
+			synctest.Test(t, func(t *testing.T) { test(t, raftstoretest.NewNetwork()) })
 		})
 	}
 }

@@ -9,13 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 func TestCreate(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)
 		ctx := t.Context()
 		if r, err := o.Create(ctx, pairSpec("sales", "b", "a")); err != nil || r.Created {
@@ -59,7 +58,7 @@ func TestCreate(t *testing.T) {
 }
 
 func TestAsk(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		ctx := t.Context()
 		r := c.readPair(o, "sales").Record
@@ -101,7 +100,7 @@ func TestAsk(t *testing.T) {
 
 // TestAskGivenUp: a request that is canceled before it is handled never takes effect.
 func TestAskGivenUp(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -116,7 +115,7 @@ func TestAskGivenUp(t *testing.T) {
 }
 
 func TestAskWhenTheTermEnds(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		errs := make(chan error, 2)
@@ -156,7 +155,7 @@ func TestFencing(t *testing.T) {
 		{"fails", errors.New("power strip does not answer"), pair.FactProcedureFailed},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, o, a, b := newArmedPair(t)
 				var fenced []pair.HostID
 				c.fence = func(_ context.Context, h pair.HostID, p pair.Procedure) error {
@@ -188,7 +187,7 @@ func TestFencing(t *testing.T) {
 
 // TestInstanceChosen: an operator names only the hosts, and gets the instances that have no pair.
 func TestInstanceChosen(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newLeader(t)
 		o := c.startTerm()
 		c.createPair(o)
@@ -232,7 +231,7 @@ func TestInstanceChosen(t *testing.T) {
 // TestInstanceOfOnePair: concurrent changes cannot assign an instance to two pairs, and a refused change reserves
 // no instance.
 func TestInstanceOfOnePair(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)
 		ctx := t.Context()
 		replace := pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}}

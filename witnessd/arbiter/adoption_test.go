@@ -2,9 +2,9 @@ package arbiter_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -17,7 +17,7 @@ func TestUnlistedHostSupersedesBreakGlass(t *testing.T) {
 		"with replicas":    {{Member: pair.Member{Host: "s", Instance: "db"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, o, a, b := newArmedPair(t)
 				runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
 				c.raiseFormatLevel()
@@ -39,7 +39,7 @@ func TestUnlistedHostSupersedesBreakGlass(t *testing.T) {
 
 // TestFormingRecordSupersedesNoHost removes a pair that had not begun at the time of the backup.
 func TestFormingRecordSupersedesNoHost(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newLeader(t)
 		o := c.startTerm()
 		c.createPair(o)
@@ -57,7 +57,7 @@ func TestFormingRecordSupersedesNoHost(t *testing.T) {
 
 func TestStalledPrimaryIsStoppedOnlyForAReadyMirror(t *testing.T) {
 	for _, notReady := range []string{"", "the disk is full"} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, o, a, b := newArmedPair(t)
 			before := c.readPair(o, "sales").Record
 			a.pairReport.Serving, a.pairReport.HungFor, a.pairReport.Engine.RestartBlocked = false, time.Minute, "full"
@@ -71,7 +71,7 @@ func TestStalledPrimaryIsStoppedOnlyForAReadyMirror(t *testing.T) {
 }
 
 func TestAdoptionWithoutAnyReport(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, _, _ := newArmedPair(t)
 		runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
 		c.endTerm()

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -44,7 +43,7 @@ func runAndSettle(do func()) {
 }
 
 func TestAnswersWaitForConfirmation(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		before := len(a.answers)
@@ -64,7 +63,7 @@ func TestAnswersWaitForConfirmation(t *testing.T) {
 // TestRecheckOnConfirmation checks rule R3: a request that was received before a change of epoch was decided, and
 // is confirmed after it, gets no lease.
 func TestRecheckOnConfirmation(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.held, c.log.delay = true, 10*time.Second })
 		runAndSettle(func() { a.sendHeartbeat(nil) })
@@ -87,7 +86,7 @@ func TestRecheckOnConfirmation(t *testing.T) {
 
 // TestOutcomeUnknown: a change stays pending while its outcome is unknown (rule R3).
 func TestOutcomeUnknown(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.fail = errLost })
 		runAndSettle(func() {
@@ -109,7 +108,7 @@ func TestOutcomeUnknown(t *testing.T) {
 }
 
 func TestNotProposedIsTriedAgain(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.fail = fmt.Errorf("%w: handing over", arbiter.ErrNotProposed) })
 		_, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: pair.SwitchoverRequest{By: "me"}})
@@ -134,7 +133,7 @@ func TestNotProposedIsTriedAgain(t *testing.T) {
 
 // TestGraceAfterTakeover checks rule R4: a new leader counts as if its predecessor had granted a lease just now.
 func TestGraceAfterTakeover(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, _, b := newArmedPair(t)
 		c.endTerm()
 		o := c.startTerm()
@@ -160,7 +159,7 @@ func TestGraceAfterTakeover(t *testing.T) {
 
 // TestTermEndForgets: reports from an earlier term do not count, not even a release.
 func TestTermEndForgets(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.fail = fmt.Errorf("%w: full", arbiter.ErrNotProposed) })
 		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything = 1, true }) })
@@ -184,7 +183,7 @@ func TestTermEndForgets(t *testing.T) {
 }
 
 func TestReleasePromotesAtOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
 		nudges := b.nudges.Load()
 		a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything, r.AskLease = 1, true, false })
@@ -204,7 +203,7 @@ func TestReleasePromotesAtOnce(t *testing.T) {
 
 // TestExposureInItsAnswer: the answer includes the exposure, because commits wait until the primary receives it.
 func TestExposureInItsAnswer(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		expose := func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision }
 		c.log.set(func() { c.log.delay = 50 * time.Millisecond })
@@ -233,7 +232,7 @@ func TestExposureInItsAnswer(t *testing.T) {
 }
 
 func TestLostPrimary(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		a.sendHeartbeat(nil)
 		granted := time.Now()
@@ -264,7 +263,7 @@ func TestLostPrimary(t *testing.T) {
 }
 
 func TestHostClaimed(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		early := c.newAgent(o, "a", "other", "1")
 		runAndSettle(func() { early.sendHeartbeat(nil) })
@@ -284,7 +283,7 @@ func TestHostClaimed(t *testing.T) {
 }
 
 func TestNewStartReplacesOlder(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		newer := c.newAgent(o, "a", "id-a", "2")
 		runAndSettle(func() { a.sendHeartbeat(nil) })
@@ -308,7 +307,7 @@ func TestNewStartReplacesOlder(t *testing.T) {
 }
 
 func TestHostWithoutPair(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)
 		x := c.newAgent(o, "x", "id-x", "1")
 		runAndSettle(func() { x.sendHeartbeat(nil) })
@@ -319,7 +318,7 @@ func TestHostWithoutPair(t *testing.T) {
 }
 
 func TestAgentLearnsOfRemoval(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		id := a.id
 		reply, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: pair.RemoveRequest{By: "me"}})

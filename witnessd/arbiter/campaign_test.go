@@ -2,9 +2,9 @@ package arbiter_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -29,7 +29,7 @@ func (c *leader) getCampaign() campaign.Campaign {
 // TestProgramIsOrderedOnce: the order to run a program is repeated, also by the next leader, until the host
 // reports it.
 func TestProgramIsOrderedOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
 		both := func() {
 			runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.AskLease = true }); b.sendHeartbeat(nil) })
@@ -72,7 +72,7 @@ func TestProgramIsOrderedOnce(t *testing.T) {
 
 // TestDrainedHostIsLeftAlone: planned changes never move a primary to a drained host, but a failover does.
 func TestDrainedHostIsLeftAlone(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		c.startCampaign(campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"b"}})
 		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.AskLease = true }); b.sendHeartbeat(nil) })

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/vote"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/internal/clustertest"
@@ -96,7 +96,7 @@ func isRefusal(err error, reason pair.Reason) bool {
 }
 
 func TestVoteWaitsForConfirmation(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newWholeCluster(t)
 		c.log.set(func() { c.log.held = true })
 		reportVotes(vote.DefaultTimeout.Lease(), a, b)
@@ -111,7 +111,7 @@ func TestVoteWaitsForConfirmation(t *testing.T) {
 }
 
 func TestOnlyNewsOfAVoteIsHurried(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newWholeCluster(t)
 		hurries, nudges, index := c.log.hurries.Load(), a.nudges.Load(), c.ledger.AppliedIndex()
 		reportVotes(time.Second, a, b)
@@ -128,7 +128,7 @@ func TestOnlyNewsOfAVoteIsHurried(t *testing.T) {
 
 // TestVoteMovesOnATimer: a new leader waits out a silent node's lease from the start of its term (rule R4).
 func TestVoteMovesOnATimer(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, _, b := newWholeCluster(t)
 		time.Sleep(2 * time.Second)
 		c.endTerm()
@@ -150,7 +150,7 @@ func TestVoteMovesOnATimer(t *testing.T) {
 
 // TestUnknownClusterOutcome: the change stays pending, and ends the term (rule R3).
 func TestUnknownClusterOutcome(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newWholeCluster(t)
 		c.log.set(func() { c.log.fail = errLost })
 		splitCluster(a, b)
@@ -172,7 +172,7 @@ func TestUnknownClusterOutcome(t *testing.T) {
 }
 
 func TestDroppedClusterChangeBacksOff(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newWholeCluster(t)
 		c.log.set(func() { c.log.fail = arbiter.ErrNotProposed })
 		before := c.proposed.Load()
@@ -190,7 +190,7 @@ func TestDroppedClusterChangeBacksOff(t *testing.T) {
 }
 
 func TestClusterChangeQuota(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newWholeCluster(t)
 		before := c.ledger.AppliedIndex()
 		for i := range uint64(300) {
@@ -210,7 +210,7 @@ func TestClusterChangeQuota(t *testing.T) {
 }
 
 func TestMissedClusterChanges(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newWholeCluster(t)
 		c.log.set(func() { c.log.unseen = true })
 		splitCluster(a, b)
@@ -229,7 +229,7 @@ func TestMissedClusterChanges(t *testing.T) {
 
 // TestCopyOfAClusterNode: a copy gets no vote and ends no session while the original reports (rule R17).
 func TestCopyOfAClusterNode(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, o, a, b := newWholeCluster(t)
 		clone := newClusterAgent(o, "a", 1, "other boot")
 		for _, r := range []*arbiter.ClusterReport{nil, {Invalid: "test"}} {
@@ -246,7 +246,7 @@ func TestCopyOfAClusterNode(t *testing.T) {
 }
 
 func TestNoVoteWithoutAValidReport(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, _, a, _ := newWholeCluster(t)
 		for want, r := range map[pair.Reason]*arbiter.ClusterReport{
 			cluster.ReasonClientDown: nil, cluster.ReasonInvalidReport: {Invalid: "test"},
@@ -260,7 +260,7 @@ func TestNoVoteWithoutAValidReport(t *testing.T) {
 }
 
 func TestIdleClusterHostIsKept(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, o, a, _ := newWholeCluster(t)
 		a.session.Leave()
 		time.Sleep(2 * time.Minute)
@@ -273,7 +273,7 @@ func TestIdleClusterHostIsKept(t *testing.T) {
 }
 
 func TestConcurrentClusterRequests(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, _, _ := newWholeCluster(t)
 		var calls sync.WaitGroup
 		var errs [4]error

@@ -4,9 +4,9 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -41,7 +41,7 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 		{name: "no limit, another team's, and a new leader", early: true, leader: true, fenced: 1, want: pair.FactPromoted},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, o, a, b := newArmedPair(t)
 				fenced := 0
 				c.fence = func(context.Context, pair.HostID, pair.Procedure) error { fenced++; return nil }

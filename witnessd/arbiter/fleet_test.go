@@ -3,9 +3,9 @@ package arbiter_test
 import (
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
@@ -33,7 +33,7 @@ func drainOf(host pair.HostID) campaign.Campaign {
 
 // TestDrainBindsUntilTheReboot: a new leader or a new agent process does not show that the maintenance is over.
 func TestDrainBindsUntilTheReboot(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b, _ := newPairWithSpare(t)
 		policy := c.readPair(o, "sales").Record.Policy
 		policy.Strict = true
@@ -59,7 +59,7 @@ func TestDrainBindsUntilTheReboot(t *testing.T) {
 }
 
 func TestDrainedReplicaReplacesALostMirror(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, _, s := newPairWithSpare(t)
 		c.startCampaign(drainOf("s"))
 		a.sendHeartbeat(requestExpose)
@@ -79,7 +79,7 @@ func TestDrainedReplicaReplacesALostMirror(t *testing.T) {
 // TestScriptRespectsALaterPause: also under a leader that has not seen the pause begin.
 func TestScriptRespectsALaterPause(t *testing.T) {
 	for orderedAfter, want := range map[int64]campaign.State{-1: campaign.Waiting, 1: campaign.Begun} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, _, a, b, _ := newPairWithSpare(t)
 			if err := c.askSales(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}); err != nil {
 				t.Fatal(err)
@@ -101,7 +101,7 @@ func TestScriptRespectsALaterPause(t *testing.T) {
 }
 
 func TestDrainedClusterKeepsItsVote(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newWholeCluster(t)
 		c.startCampaign(drainOf("b"))
 		reportVotes(time.Second, a, b)
@@ -117,7 +117,7 @@ func TestDrainedClusterKeepsItsVote(t *testing.T) {
 
 func TestScheduleSkipsAPause(t *testing.T) {
 	for pause, skipped := range map[time.Duration]bool{2 * time.Second: false, 12 * time.Second: true} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, _, a, b, _ := newPairWithSpare(t)
 			setMode := func(m pair.Mode) {
 				if err := c.askSales(pair.CommandRequest{Body: pair.SetMode{Mode: m}}); err != nil {
@@ -147,7 +147,7 @@ func (c *leader) startRun(host pair.HostID) {
 
 // TestTwoRunsTakeTurns: both find their host safe in the same round, before either start is recorded.
 func TestTwoRunsTakeTurns(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newWholeCluster(t)
 		c.startRun("a")
 		c.startRun("b")
@@ -161,7 +161,7 @@ func TestTwoRunsTakeTurns(t *testing.T) {
 
 // TestRunAwaitsAStoppedRunsScript: stopping a campaign does not end its script.
 func TestRunAwaitsAStoppedRunsScript(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b, _ := newPairWithSpare(t)
 		c.startRun("b")
 		reportFor(time.Second, a, b)
@@ -180,7 +180,7 @@ func TestRunAwaitsAStoppedRunsScript(t *testing.T) {
 }
 
 func TestSwitchoverAwaitsAStoppedRunsScript(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b, _ := newPairWithSpare(t)
 		b.program = campaign.Program{Campaign: "stopped"}
 		reportFor(time.Second, a, b)
@@ -197,7 +197,7 @@ func TestSwitchoverAwaitsAStoppedRunsScript(t *testing.T) {
 }
 
 func TestCreateInADrainedPlace(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b, _ := newPairWithSpare(t)
 		drain, x := drainOf("b"), c.newAgent(o, "x", "id-x", "1")
 		drain.Place, x.pairReport.Member.Place = "rack=1", "rack=1"
@@ -214,7 +214,7 @@ func TestCreateInADrainedPlace(t *testing.T) {
 // TestLoadingIsProgress: a node that is slow to load a large fleet must not be taken for stuck, or each new leader would
 // step down in turn.
 func TestLoadingIsProgress(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const pairs = 50
 		c := newLeader(t)
 		o := c.startTerm()

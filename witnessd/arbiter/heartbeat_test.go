@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -15,7 +14,7 @@ import (
 
 // TestFullQueueDropsHeartbeats: more sessions than the queue holds send while the term is blocked.
 func TestFullQueueDropsHeartbeats(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		var manySessions []arbiter.Session
 		out := counter{new(atomic.Int64), new(atomic.Int64)}
@@ -62,7 +61,7 @@ func (b *blockingSender) Answer(arbiter.Answer) { <-b.until }
 
 // TestChangesKeepUpWithHeartbeats: the term applies all ledger changes while thousands of heartbeats are queued.
 func TestChangesKeepUpWithHeartbeats(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		stuck := blockTerm(o, a)
 		const pairs = 500
@@ -97,7 +96,7 @@ func (p *orderRecorder) Answer(arbiter.Answer) { p.place.Store(p.answers.Load())
 func TestLeasesComeFirst(t *testing.T) {
 	const others = 5000
 	for _, othersAsk := range []bool{false, true} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			_, o, a, _ := newArmedPair(t)
 			stuck := blockTerm(o, a)
 			say := func(host pair.HostID, asks bool, out arbiter.Sender) {
@@ -121,7 +120,7 @@ func TestLeasesComeFirst(t *testing.T) {
 // TestFloodCostsItsSender: a flooding host gets occasional answers and causes bounded work. Another host loses no
 // answer.
 func TestFloodCostsItsSender(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		var bad []*agent
 		for range 4 {
@@ -157,7 +156,7 @@ func TestFloodCostsItsSender(t *testing.T) {
 // TestOvertakenRequest checks rule R2 for a heartbeat that replaces a queued one: it gets its own answer, and
 // only after a quorum exchange that began after its receipt.
 func TestOvertakenRequest(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		first := a.sequence + 1
@@ -179,7 +178,7 @@ func TestOvertakenRequest(t *testing.T) {
 
 // TestSlowConfirmations: heartbeats are answered even if they arrive faster than a quorum confirms them.
 func TestSlowConfirmations(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, _ := newArmedPair(t)
 		c.log.set(func() { c.log.lag = 600 * time.Millisecond })
 		answers := len(a.answers)
@@ -200,7 +199,7 @@ func TestSlowConfirmations(t *testing.T) {
 
 // TestReadsShareSnapshot: concurrent reads of all pairs share one snapshot.
 func TestReadsShareSnapshot(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		answers := make(chan []arbiter.PairSnapshot, 3)
@@ -231,7 +230,7 @@ func TestReadsShareSnapshot(t *testing.T) {
 // TestChangeQuota: an agent that constantly requests changes fills neither the log nor the history, and its
 // last request is eventually applied.
 func TestChangeQuota(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		announced := func() (n int) {
 			for _, f := range c.eventKinds() {
@@ -265,7 +264,7 @@ func TestChangeQuota(t *testing.T) {
 // TestChangeQuotaAllowsExposure: a mirror whose address keeps changing does not delay the primary's exposure
 // (rule R8), which commits are waiting for.
 func TestChangeQuotaAllowsExposure(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		for i := range 1200 {
 			runAndSettle(func() {
@@ -295,7 +294,7 @@ func TestChangeQuotaAllowsExposure(t *testing.T) {
 
 // TestPlace: a host's failure domains are recorded only once every node supports them.
 func TestPlace(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, _ := newArmedPair(t)
 		beat := func() (place string, index uint64) {
 			runAndSettle(func() { a.sendHeartbeat(nil) })
@@ -316,7 +315,7 @@ func TestPlace(t *testing.T) {
 
 // TestOnlyUrgentReportsHurry: they share one extra exchange with the quorum, and routine reports cause none.
 func TestOnlyUrgentReportsHurry(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.held = true })
 		c.log.hurries.Store(0)
@@ -333,7 +332,7 @@ func TestOnlyUrgentReportsHurry(t *testing.T) {
 
 func TestNoNudgeWhileAnAnswerIsPending(t *testing.T) {
 	for _, pending := range []bool{false, true} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, _, a, b := newArmedPair(t)
 			c.log.set(func() { c.log.held = pending })
 			runAndSettle(func() { b.sendHeartbeat(nil) })

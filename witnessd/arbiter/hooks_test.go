@@ -2,8 +2,8 @@ package arbiter_test
 
 import (
 	"testing"
+	"testing/synctest"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -24,7 +24,7 @@ func (a *agent) hooksRecorded() uint64 {
 // TestHooks: hook results become events and are acknowledged. An event's host is recorded only once every node
 // supports that field.
 func TestHooks(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
 		newest := func() ledger.Event {
 			all := c.ledger.Events(ledger.EventFilter{})

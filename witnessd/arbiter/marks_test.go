@@ -2,17 +2,17 @@ package arbiter_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/lineage"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // TestMarksAreLogged: marks enter the log in a slow batch and when the hosts fall silent, never per heartbeat, and
 // not before every node can read them.
 func TestMarksAreLogged(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
 		mark := lineage.Mark{Epoch: 1, Point: lineage.Point{Branch: 1}}
 		write := func(heartbeats int) {

@@ -3,8 +3,8 @@ package arbiter_test
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -12,7 +12,7 @@ import (
 // TestOutageWithAnOlderNode: the event is recorded at any format level, but its cost only once every node
 // supports it.
 func TestOutageWithAnOlderNode(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		runs := func(run string) {
 			runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Engine.Run = run }); b.sendHeartbeat(nil) })

@@ -2,9 +2,9 @@ package arbiter_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -19,7 +19,7 @@ func repeatHeartbeat(a *agent, reports []arbiter.Report, promise time.Duration) 
 // TestRepeatedPlace: a place that could not be recorded during an upgrade is recorded afterwards, although the
 // report is unchanged.
 func TestRepeatedPlace(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		a.pairReport.Member.Place = "site=north"
 		ofA, ofB := []arbiter.Report{{Pair: a.id, Said: a.pairReport}}, []arbiter.Report{{Pair: b.id, Said: b.pairReport}}
@@ -34,7 +34,7 @@ func TestRepeatedPlace(t *testing.T) {
 
 // TestRepeatedReports: unchanged heartbeats keep a pair stable, and their absence is detected in time.
 func TestRepeatedReports(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		promise := time.Second
 		ofA, ofB := []arbiter.Report{{Pair: a.id, Said: a.pairReport}}, []arbiter.Report{{Pair: b.id, Said: b.pairReport}}

@@ -3,9 +3,9 @@ package arbiter_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -93,7 +93,7 @@ func isExposed(r pair.Record) bool  { return r.Right == pair.RightSole }
 
 // TestFailoversTakeTurns: a slot is freed when the new primary confirms its promotion, or after a timeout.
 func TestFailoversTakeTurns(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, all := newOneSlotLeader(t)
 		losePrimaries(c, o, all)
 		for _, step := range []struct {
@@ -117,7 +117,7 @@ func TestFailoversTakeTurns(t *testing.T) {
 
 // TestPrimaryReturnsWhileQueued: nothing is decided before its turn, so the primary keeps its role.
 func TestPrimaryReturnsWhileQueued(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, all := newOneSlotLeader(t)
 		losePrimaries(c, o, all)
 		runAndSettle(func() { all[1].primary.sendHeartbeat(nil) })
@@ -132,7 +132,7 @@ func TestPrimaryReturnsWhileQueued(t *testing.T) {
 
 // TestLeasesGoBeforeExposures: primaries whose exposure is queued get a lease, and need not ask again.
 func TestLeasesGoBeforeExposures(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, all := newOneSlotLeader(t)
 		for _, p := range all {
 			runAndSettle(func() { p.primary.sendHeartbeat(requestExpose) })
@@ -152,7 +152,7 @@ func TestLeasesGoBeforeExposures(t *testing.T) {
 
 // TestOtherChangesKeepNoExposureWaiting: no number of operator commands delays an exposure.
 func TestOtherChangesKeepNoExposureWaiting(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, all := newOneSlotLeader(t, "za")
 		for _, p := range all[1:] {
 			adminRequest := pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeObserve}}
@@ -169,7 +169,7 @@ func TestOtherChangesKeepNoExposureWaiting(t *testing.T) {
 
 // TestExposuresGoBeforeFailovers: their primaries still serve, and need leases for as long as they wait.
 func TestExposuresGoBeforeFailovers(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, all := newOneSlotLeader(t)
 		losePrimaries(c, o, all)
 		runAndSettle(func() { all[2].primary.sendHeartbeat(requestExpose) })
@@ -183,7 +183,7 @@ func TestExposuresGoBeforeFailovers(t *testing.T) {
 
 // TestPairsBeginWhileHostsKeepComing: forming pairs cost the leader more than ready ones, so they must not starve.
 func TestPairsBeginWhileHostsKeepComing(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newLeaderWith(t, 1)
 		o := c.startTerm()
 		var first []*agent
@@ -208,7 +208,7 @@ func TestPairsBeginWhileHostsKeepComing(t *testing.T) {
 
 // TestNoHostTakesAllSlots: repeating requests that bypass the queue does not exhaust the slots.
 func TestNoHostTakesAllSlots(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, _, all := newOneSlotLeader(t)
 		for range 50 {
 			runAndSettle(func() {

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -14,7 +14,7 @@ import (
 // TestReportInterval: the interval depends on the number of paired hosts, and the next leader announces the same
 // one.
 func TestReportInterval(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		expect := func(interval time.Duration, slower int) {
 			t.Helper()
@@ -47,7 +47,7 @@ func TestReportInterval(t *testing.T) {
 
 // TestReadOfLostPairIsNotReady loses both hosts between two reports, so that neither can report the other's loss.
 func TestReadOfLostPairIsNotReady(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		findBlocker := func() *pair.Precondition {
 			p := c.readPair(o, "sales")
@@ -70,7 +70,7 @@ func TestReadOfLostPairIsNotReady(t *testing.T) {
 
 func TestSwitchoverWaitsForReports(t *testing.T) {
 	for _, mirrorAnswers := range []bool{true, false} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			_, o, a, b := newArmedPair(t)
 			a.interval, b.interval = 15*time.Second, 15*time.Second
 			a.sendHeartbeat(nil)
@@ -103,7 +103,7 @@ func TestSwitchoverWaitsForReports(t *testing.T) {
 }
 
 func TestHostKeepsItsNameBetweenReports(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		a.interval = 15 * time.Second
 		a.sendHeartbeat(nil)

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -65,7 +65,7 @@ func newPairWithSpare(t *testing.T) (c *leader, o *arbiter.Term, a, b, s *agent)
 
 // TestReplicaHoldsItsInstance: also under the next leader, until it is removed and told so.
 func TestReplicaHoldsItsInstance(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, _, _, s := newPairWithSpare(t)
 		c.endTerm()
 		o := c.startTerm()
@@ -94,7 +94,7 @@ func TestReplicaHoldsItsInstance(t *testing.T) {
 
 // TestRefusedReplicasStayFree: neither a disconnected agent nor a concurrent change leaves an instance reserved.
 func TestRefusedReplicasStayFree(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, _, _, _ := newPairWithSpare(t)
 		var last *agent
 		for _, host := range []string{"w", "x", "y", "z"} {
@@ -119,7 +119,7 @@ func TestRefusedReplicasStayFree(t *testing.T) {
 }
 
 func TestDrainedReplicaIsNoSpare(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b, s := newPairWithSpare(t)
 		c.mustCommit(ledger.EncodeStartCampaign(campaign.Campaign{
 			ID: "drain-1", Kind: campaign.Drain, Hosts: []pair.HostID{"s"}, AtOnce: 1,
@@ -145,7 +145,7 @@ func TestPromotionFencesBothMembers(t *testing.T) {
 		"labels, and the mirror is off": {limits: payroll, off: []pair.HostID{"b"}, fenced: []pair.HostID{"a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, o, _, _, s := newPairWithSpare(t)
 				var fenced []pair.HostID
 				c.fence = func(_ context.Context, h pair.HostID, _ pair.Procedure) error {
@@ -180,7 +180,7 @@ func TestPromotionFencesBothMembers(t *testing.T) {
 // TestAdoptionWaitsForReplicaSupport restores a backup of an older format level, after which s became the primary.
 // Nothing may be written that stops an older node, and no former primary may be adopted instead (rule R25).
 func TestAdoptionWaitsForReplicaSupport(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
 		s := c.newAgent(o, "s", "id-s", "1")
@@ -205,7 +205,7 @@ func TestAdoptionWaitsForReplicaSupport(t *testing.T) {
 
 // TestRestoreLeavesTheLastCopyRunning restores a backup from before s was added, after the loss of both members.
 func TestRestoreLeavesTheLastCopyRunning(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
 		s := c.newAgent(o, "s", "id-s", "1")
@@ -239,7 +239,7 @@ func TestRestoreLeavesTheLastCopyRunning(t *testing.T) {
 
 // TestOperatorAddsPrimaryAfterRestore restores a backup from before s replaced b and became the primary.
 func TestOperatorAddsPrimaryAfterRestore(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
 		c.raiseFormatLevel()
@@ -261,7 +261,7 @@ func TestOperatorAddsPrimaryAfterRestore(t *testing.T) {
 
 // TestRepeatedExchangeKeepsInstance: the second request names a host that is already the mirror.
 func TestRepeatedExchangeKeepsInstance(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _, _ := newPairWithSpare(t)
 		runAndSettle(func() {
 			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })

@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -48,7 +47,7 @@ func (c *leader) missChanges(changes ...pair.Command) {
 // TestMissedChanges: a term continues after missed changes. It keeps the state of unchanged pairs, and treats the
 // others as a new leader would (rule R4).
 func TestMissedChanges(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
 		other, err := o.Create(t.Context(), pairSpec("other", "x", "y"))
 		if err != nil {
@@ -82,7 +81,7 @@ func TestMissedChanges(t *testing.T) {
 
 // TestMissedNote: decisions for a pair continue even if its own note was among the missed changes.
 func TestMissedNote(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.unseen = true })
 		runAndSettle(func() { b.sendHooks(b.id, pair.Hook{Sequence: 1, Event: "mirror", Command: "notify", OK: true}) })

@@ -3,10 +3,10 @@ package arbiter_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/hosthealth"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -46,7 +46,7 @@ func (c *leader) wantKept(why pair.Reason) {
 // TestSickPrimaryIsLeft: it stops as in a crash, and either releases without proof or lets its lease expire.
 func TestSickPrimaryIsLeft(t *testing.T) {
 	for _, released := range []pair.Epoch{0, 1} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, a, b := newPairThatLeavesSick(t)
 			a.reportDisk(hosthealth.DiskSlow)
 			reportFor(time.Second, a, b)
@@ -66,7 +66,7 @@ func TestSickPrimaryIsLeft(t *testing.T) {
 }
 
 func TestFailedAttemptCountsUnderTheNextLeader(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, a, b := newPairThatLeavesSick(t)
 		a.reportDisk(hosthealth.DiskSlow)
 		reportFor(35*time.Second, a, b) // a ignores the order
@@ -88,7 +88,7 @@ func TestFailedAttemptCountsUnderTheNextLeader(t *testing.T) {
 
 // TestSharedStorageMovesNothing: the other hosts cross the limit later than the first.
 func TestSharedStorageMovesNothing(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, a, b := newPairThatLeavesSick(t)
 		b.reportDisk(hosthealth.DiskSuspect)
 		a.reportDisk(hosthealth.DiskSlow)
@@ -109,7 +109,7 @@ func TestSharedStorageMovesNothing(t *testing.T) {
 
 // TestRareReportsAreRefreshedBeforeLeaving: the mirror may have been lost since it reported that it is well.
 func TestRareReportsAreRefreshedBeforeLeaving(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, a, b := newPairThatLeavesSick(t)
 		b.interval = 15 * time.Second
 		reportFor(time.Second, a, b)

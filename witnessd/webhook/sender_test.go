@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -21,7 +21,7 @@ const (
 // TestDelivered: a new webhook starts at the current event, gets the events that it selects, and its cursor is
 // saved.
 func TestDelivered(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1")
 		g.addEvents(5, pair.FactArmed) // sequences 2 to 6
 		all, some := newHook("fast"), newHook("slow")
@@ -58,7 +58,7 @@ func TestDelivered(t *testing.T) {
 
 // TestBeginsWhenEveryNodeReads: no webhook entry may be in the log until every node supports it.
 func TestBeginsWhenEveryNodeReads(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t)
 		g.ledgers["n1"] = ledger.New()
 		g.makeLeader("n1", newHook("fast"))
@@ -76,7 +76,7 @@ func TestBeginsWhenEveryNodeReads(t *testing.T) {
 
 // TestCursorsAreCoalesced: a busy history costs one entry a second, and filtered-out events almost none.
 func TestCursorsAreCoalesced(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1")
 		deaf := newHook("none")
 		deaf.Pairs = []string{"other"}
@@ -107,7 +107,7 @@ func TestCursorsAreCoalesced(t *testing.T) {
 // TestLeaderChange: the next leader resumes at the saved cursor, with duplicates but no gaps. The deposed leader
 // keeps sending too.
 func TestLeaderChange(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1", "n2")
 		g.inbox.setResponder(slow, respondWith(200, 300*time.Millisecond))
 		g.makeLeader("n1", newHook("fast"), newHook("slow"))
@@ -134,7 +134,7 @@ func TestLeaderChange(t *testing.T) {
 // TestLeaderChangeBeforeTheFirst: a webhook that started under one leader misses no event from before the next
 // leader.
 func TestLeaderChangeBeforeTheFirst(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1", "n2")
 		g.inbox.setResponder(fast, respondWith(503, 0))
 		g.makeLeader("n1", newHook("fast"))
@@ -152,7 +152,7 @@ func TestLeaderChangeBeforeTheFirst(t *testing.T) {
 
 // TestRestartOfAllNodes: what was delivered is in the snapshot.
 func TestRestartOfAllNodes(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1", "n2", "n3")
 		g.makeLeader("n1", newHook("fast"))
 		advanceTime(time.Second)
@@ -170,7 +170,7 @@ func TestRestartOfAllNodes(t *testing.T) {
 
 // TestDownForAnHour: retries back off, and a recovered receiver gets everything within a minute.
 func TestDownForAnHour(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1")
 		g.inbox.setResponder(fast, respondWith(0, 0))
 		registry := g.makeLeader("n1", newHook("fast"))
@@ -207,7 +207,7 @@ func TestDownForAnHour(t *testing.T) {
 
 // TestSlowBesideFast: a slow or unresponsive receiver does not delay the others.
 func TestSlowBesideFast(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1")
 		g.inbox.setResponder(slow, respondWith(200, 4*time.Second))
 		g.inbox.setResponder("dead.example", respondWith(200, time.Hour))
@@ -239,7 +239,7 @@ func TestSlowBesideFast(t *testing.T) {
 
 // TestMissed: pruned events are reported by count, before the retained ones.
 func TestMissed(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1")
 		g.inbox.setResponder(fast, respondWith(503, 0))
 		g.makeLeader("n1", newHook("fast"))
@@ -284,7 +284,7 @@ func TestAnswers(t *testing.T) {
 		{"410", respondWith(410, 0), 1, 48 * time.Minute, 72 * time.Minute},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				g := newGroup(t, "n1")
 				g.inbox.setResponder(fast, tt.answer)
 				g.makeLeader("n1", newHook("fast"))
@@ -311,7 +311,7 @@ func TestAnswers(t *testing.T) {
 
 // TestLogFails: deliveries continue while proposals fail, and the cursor is saved afterwards.
 func TestLogFails(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1")
 		g.makeLeader("n1", newHook("fast"))
 		advanceTime(time.Second)
@@ -333,7 +333,7 @@ func TestLogFails(t *testing.T) {
 
 // TestLog: the log shows a receiver's failure and response, but no secret from the URL.
 func TestLog(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1")
 		var out strings.Builder
 		s, err := New(Options{

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestErrantStatements checks how the statements that a real server has logged on a mirror are judged.
@@ -80,7 +80,7 @@ func TestInterruptedReset(t *testing.T) {
 
 // TestResetWaitsForReaders checks the answers of MariaDB 12.3, which refuses a reset while a dump thread lingers.
 func TestResetWaitsForReaders(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		inUse, denied := &mysql.MySQLError{Number: 4243}, &mysql.MySQLError{Number: 1227}
 		for _, c := range []struct {
 			answer, want error

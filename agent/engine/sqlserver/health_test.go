@@ -14,7 +14,6 @@ import (
 	mssql "github.com/microsoft/go-mssqldb"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func warningTexts(list []engine.Warning) string {
@@ -264,7 +263,7 @@ func TestHealthStalls(t *testing.T) {
 		}, false, ""},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				p := &stubInstance{}
 				if c.inject != nil {
 					c.inject(p)
@@ -324,7 +323,7 @@ func (r *restarted) Diagnostics(ctx context.Context) ([]DiagnosticRow, error) {
 }
 
 func TestHealthIgnoresAStaleConnection(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := newHealth(Default(), &restarted{})
 		defer h.Close()
 		h.Note(t.Context(), HealthInput{Run: "2"})
@@ -337,7 +336,7 @@ func TestHealthIgnoresAStaleConnection(t *testing.T) {
 
 // A paused agent does not count its pause as a stall, and attempts never overlap.
 func TestHealthIgnoresAgentPauses(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := &stubInstance{hang: "probe"}
 		cfg := Default()
 		cfg.Probe = []string{"d"}
@@ -357,7 +356,7 @@ func TestHealthIgnoresAgentPauses(t *testing.T) {
 
 // A write may wait for the mirror until SQL Server's timeout; only the excess counts as a stall.
 func TestHealthExcludesWaitForMirror(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cfg := Default()
 		cfg.Probe = []string{"d"}
 		h := newHealth(cfg, &stubInstance{hang: "probe"})

@@ -7,11 +7,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestTasks(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var tasks background.Tasks
 		gone, ended := make(chan struct{}), make(chan error, 2)
 		work := func(ctx context.Context) { <-ctx.Done(); ended <- ctx.Err() }
@@ -31,7 +30,7 @@ func TestTasks(t *testing.T) {
 }
 
 func TestJobsDoNotOverlap(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var tasks background.Tasks
 		var job background.Job
 		began := time.Now()
@@ -45,7 +44,7 @@ func TestJobsDoNotOverlap(t *testing.T) {
 }
 
 func TestPoller(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var tasks background.Tasks
 		var p background.Poller[int]
 		results := make(chan int)

@@ -3,13 +3,12 @@ package background
 import (
 	"io/fs"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestReaderOutlastsAHungDisk(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var r Reader[string]
 		want := func(content string, delay time.Duration, want string, within time.Duration) {
 			t.Helper()

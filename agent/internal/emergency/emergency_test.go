@@ -14,7 +14,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // recordCall returns a step function that records its call.
@@ -78,7 +77,7 @@ func TestWhatAFailedCheckBlocks(t *testing.T) {
 }
 
 func TestDeferredStepsAreRetried(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var fixed atomic.Bool
 		var lastRuns atomic.Int32
 		plan := emergency.NewPlan(emergency.Promote,
@@ -106,7 +105,7 @@ func TestDeferredStepsAreRetried(t *testing.T) {
 
 // TestMonitor: only a fresh result for the present subject is ready, and a hanging check shows within five seconds.
 func TestMonitor(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var m emergency.Monitor
 		var hangs, slow, fails atomic.Bool
 		poll := func(subject string) []engine.Warning {

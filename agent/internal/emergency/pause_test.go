@@ -2,14 +2,14 @@ package emergency_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestPauseEndsByItself(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var p emergency.Pause
 		before := p.Left()
 		p.Begin()

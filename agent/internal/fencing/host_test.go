@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
@@ -17,7 +18,6 @@ import (
 	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/resolver"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // The partner has moved while this host was off. Its saved address serves only if the name server is slow.
@@ -30,7 +30,7 @@ func TestFirstRulesConfirmThePartnersAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			lookup := func(ctx context.Context, _ string) ([]netip.Addr, error) {
 				return []netip.Addr{netip.MustParseAddr("10.0.0.3")}, clock.Sleep(ctx, delay)
 			}

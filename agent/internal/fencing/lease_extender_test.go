@@ -12,7 +12,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // ownLease is an engine that has a lease of its own.
@@ -40,7 +39,7 @@ func (l *ownLease) takeExtensions() []time.Duration {
 
 func TestExtend(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		clock := func() hold.Instant { return hold.Instant(time.Since(began)) }
 		eng := &ownLease{err: errors.New("busy")}

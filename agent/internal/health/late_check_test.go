@@ -4,12 +4,12 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/hosthealth"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // slowEngine answers after a delay. Its first reading of the progress always shows commits, from before the check.
@@ -64,7 +64,7 @@ func TestLateCheck(t *testing.T) {
 			outcome{time.Second, 0, 1, false, hosthealth.Unknown}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var got outcome
 				const start = hold.Instant(time.Hour)
 				began := time.Now()

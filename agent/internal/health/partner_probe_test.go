@@ -14,12 +14,11 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestReach(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var tries atomic.Int32
 		var failure atomic.Pointer[error]
 		fail := func(err error) { failure.Store(&err) }

@@ -4,15 +4,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestHungStateDiskIsNamed(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var background sync.WaitGroup
 		defer background.Wait()
 		thawed, began := make(chan struct{}), time.Now()

@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func resumingStatus(st InstanceStatus) InstanceStatus {
@@ -28,7 +28,7 @@ func TestRequestsWaitForARestartedAgent(t *testing.T) {
 		{"/primary", primary, time.Hour, resumeTimeout, 503},
 		{"/primary", mirror, time.Hour, 0, 503},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			known, began, w := newBoard(c.st), time.Now(), httptest.NewRecorder()
 			RoleHandler(func() hold.Instant { return known.now }, func() *Snapshot {
 				if time.Since(began) < c.knownAfter {

@@ -4,9 +4,9 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // unlimited is an observer whose checks have no limits.
@@ -17,7 +17,7 @@ func (unlimited) WithTimeouts(ctx context.Context) context.Context { return ctx 
 // An engine call that ignores cancellation must not block the loop, which serves other pairs too.
 func TestBeginNeverWaits(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := &Runner{o: Options{Observer: unlimited{}, Log: slog.New(slog.DiscardHandler)}, next: make(chan operation, 1)}
 		r.saved = &divergenceReporter{}
 		defer r.Close()

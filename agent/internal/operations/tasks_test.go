@@ -8,7 +8,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/internal/task"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // checkingEngine fails a dry run, and hangs in any other check.
@@ -28,7 +27,7 @@ func (e *checkingEngine) CheckUpgrade(ctx context.Context, u engine.Upgrade) err
 
 func TestUpgradeCheckRunsOnceForEachOrder(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		e := &checkingEngine{}
 		c := upgradeCheck{engine: e, spawn: func(f func()) { go f() }, changed: func() {}}
 		check, prepare := task.Order{Kind: task.Check, Procedure: "1"}, task.Order{Kind: task.Prepare, Procedure: "2"}

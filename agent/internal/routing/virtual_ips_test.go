@@ -5,16 +5,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/internal/tickle"
 	"github.com/witnessd/witnessd/agent/vip"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestFailedSaveOfAddressesIsRetried(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "missing")
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		v := virtualIPs{
 			Keeper: new(vip.Keeper), clients: new(tickle.Tracker), log: slog.New(slog.DiscardHandler),
 			savedPath: filepath.Join(dir, "main.vip"),

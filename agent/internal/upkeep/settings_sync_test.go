@@ -14,7 +14,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // plainDB is an engine without shared settings.
@@ -64,7 +63,7 @@ func (r sharingRun) Close() { r.db.open.Add(-1) }
 // TestSharing: shared settings are applied immediately, reapplied periodically, and reported.
 func TestSharing(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		db, notified := &sharingDB{}, 0
 		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() { notified++ })
 		ctx, stop := context.WithCancel(t.Context())
@@ -126,7 +125,7 @@ func TestNothingShared(t *testing.T) {
 // TestSharingDisconnectsWithoutPair: the session of a removed pair would block a smart shutdown.
 func TestSharingDisconnectsWithoutPair(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		db := &sharingDB{}
 		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() {})
 		ctx, stop := context.WithCancel(t.Context())
@@ -145,7 +144,7 @@ func TestSharingDisconnectsWithoutPair(t *testing.T) {
 // A restart must not be reported as pending once the database has restarted.
 func TestRestartPendingEndsWithTheProcess(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		db := &sharingDB{says: engine.SharedState{RestartPending: []string{"max_connections"}}}
 		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() {})
 		ctx, stop := context.WithCancel(t.Context())

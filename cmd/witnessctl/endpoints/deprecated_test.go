@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,12 +14,11 @@ import (
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestFormerBehavior checks that the wrappers still resend changes and return this package's error types.
 func TestFormerBehavior(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := nodetest.New(t, "w1:1", "w2:1")
 		w.Do("Pause", func(c nodetest.Call, _ func(proto.Message) error) error {
 			if c.Node == "w1:1" {

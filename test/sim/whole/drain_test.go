@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // drainHosts share the mirrors of TestDrain.
@@ -19,7 +19,7 @@ const drainHosts = 5
 func TestDrain(t *testing.T) {
 	need.Time(t)
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.taps = false
 		fillOneHost(w)

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 const (
@@ -30,7 +30,7 @@ func TestHours(t *testing.T) {
 	for i := range bubbles {
 		t.Run(fmt.Sprint("world ", i+1), func(t *testing.T) {
 			t.Parallel()
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				runRandomFaults(t, *seedFlag+uint64(i), time.Duration(*hoursFlag*float64(time.Hour)/bubbles))
 			})
 		})

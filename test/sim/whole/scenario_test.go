@@ -2,10 +2,10 @@ package whole
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // scenarioRun is the state of one running scenario. It starts with an armed pair on a and b, with a as primary.
@@ -30,7 +30,7 @@ func runScenarios(t *testing.T, all []scenario) {
 	for _, s := range all {
 		t.Run(s.name+"/"+s.rules, func(t *testing.T) {
 			t.Parallel()
-			virtualtime.Test(t, func(t *testing.T) { runScenario(t, s.play) })
+			synctest.Test(t, func(t *testing.T) { runScenario(t, s.play) })
 		})
 	}
 }
@@ -54,7 +54,7 @@ func runScenario(t *testing.T, scene func(p *scenarioRun)) {
 func testScenario(t *testing.T, scene func(p *scenarioRun)) {
 	t.Helper()
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) { runScenario(t, scene) })
+	synctest.Test(t, func(t *testing.T) { runScenario(t, scene) })
 }
 
 // onlyWitness leaves only the witness lease to hold the mirror back: the agents are partitioned, and the partner

@@ -23,7 +23,7 @@ var (
 	testSupport = regexp.MustCompile(`test(/|$)`)
 	// raceScope matches the long-running parts of the product.
 	raceScope = regexp.MustCompile(
-		`^(agent|client|raftstore|witnessd|cmd/witnessctl|internal/(clock|console|safefile)|test/virtualtime)(/|$)`)
+		`^(agent|client|raftstore|witnessd|cmd/witnessctl|internal/(clock|console|safefile))(/|$)`)
 	// oneShot matches the parts of raceScope that only short commands run.
 	oneShot = regexp.MustCompile(`^agent/engine/sqlserver/internal/`)
 )

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestJudgeClock(t *testing.T) {
@@ -96,7 +95,7 @@ func TestReview(t *testing.T) {
 }
 
 func TestReliability(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var r Reliability
 		for i, step := range []struct {
 			after           time.Duration
@@ -125,7 +124,7 @@ func TestReliability(t *testing.T) {
 }
 
 func TestAwaitClockOutlastsSlowProbe(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := New(Options{
 			Self: "a", Log: slog.New(slog.DiscardHandler), Wall: func() int64 { return time.Now().UnixMilli() },
 			Members:   func() []Member { return []Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}} },

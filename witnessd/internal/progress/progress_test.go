@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestMonitor(t *testing.T) {
@@ -45,7 +44,7 @@ func TestMonitor(t *testing.T) {
 		{name: "paused process", paused: true, sample: func(time.Duration) Sample { return Sample{MustDecide: true} }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				began, fed := time.Now(), 0

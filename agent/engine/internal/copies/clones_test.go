@@ -10,12 +10,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestClones: failed clones back off progressively, and a successful one resets the backoff.
@@ -70,7 +70,7 @@ func newClones(t *testing.T) Clones {
 }
 
 func TestOneClonePerIncident(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newClones(t)
 		expect := func(want bool, when string) {
 			t.Helper()
@@ -100,7 +100,7 @@ func TestOneClonePerIncident(t *testing.T) {
 }
 
 func TestFailingCopyAsksOperator(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, cause := newClones(t), errors.New("cause")
 		for n, delay := range []time.Duration{0, 0, 2 * time.Second, 4 * time.Second} {
 			c.Begin("empty")(cause)

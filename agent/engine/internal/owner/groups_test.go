@@ -5,13 +5,12 @@ package owner
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestSlowDirectoryServerDelaysOnlyAServerStart(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for delay, want := range map[time.Duration][]int{0: {500, 501}, 3 * time.Second: {500}} {
 			u, began := User{UID: 500, GID: 500}, time.Now()
 			err := u.loadGroups(func() ([]string, error) {

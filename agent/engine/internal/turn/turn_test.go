@@ -8,12 +8,11 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestFence: a fence cancels the running call and rejects new ones until it is done.
 func TestFence(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		turn := New()
 		long := make(chan error, 1)
 		go func() {

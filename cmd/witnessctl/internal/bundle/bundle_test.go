@@ -6,9 +6,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func fixed(name, content string) Source {
@@ -57,7 +56,7 @@ func TestUnusableFilesAreListed(t *testing.T) {
 }
 
 func TestHungSourceIsAbandoned(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		disk := make(chan error)

@@ -8,13 +8,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // harness runs witnessctl against a fake three-node witness, in virtual time.
@@ -32,7 +32,7 @@ type harness struct {
 // withHarness runs a test with a harness. By default no stream is a terminal.
 func withHarness(t *testing.T, f func(c *harness)) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := &harness{Witness: nodetest.New(t, "w1:7401", "w2:7401", "w3:7401"), t: t, ctx: t.Context(),
 			out: &syncBuffer{}, err: &syncBuffer{}, env: map[string]string{"WITNESS_ENDPOINTS": "w1:7401,w2:7401,w3:7401"}}
 		c.system = environment{

@@ -11,9 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestSplitWords(t *testing.T) {
@@ -88,7 +87,7 @@ func TestVerify(t *testing.T) {
 		"5 rows acknowledged, lost rows unknown (no host accepts writes)": {insertErr: errReadOnly},
 		"lost rows unknown": {readErr: io.EOF},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s.rows = map[int]bool{}
 			w := &writer{connect: func(context.Context, *machine) (session, error) { return s, nil }}
 			go w.writeTo(t.Context(), &machine{name: "db1"})

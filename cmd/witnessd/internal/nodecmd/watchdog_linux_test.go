@@ -6,9 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestWatchdog(t *testing.T) {
@@ -36,7 +35,7 @@ func TestWatchdog(t *testing.T) {
 			if (err != nil) != tt.fails {
 				t.Fatalf("got error %v", err)
 			}
-			virtualtime.Test(t, func(*testing.T) {
+			synctest.Test(t, func(*testing.T) {
 				for i := 0; feed != nil && i < 2; i++ {
 					feed()
 					feed()

@@ -2,12 +2,12 @@ package admin
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
@@ -15,7 +15,7 @@ import (
 
 // TestListSlots: a listing waits for a slot, and gets a retry delay on timeout.
 func TestListSlots(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := New(backend.New(backend.Config{NodeID: "n1", Group: leaderlessGroup{}}), nil, nil, nil)
 		s.listSlots = make(listSlots, 1)
 		done, err := s.acquireListSlot(t.Context(), "")

@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
@@ -45,7 +44,7 @@ func (g *changingGroup) setLeader(leader string) {
 // TestDeadLeaderIsNotWaitedFor: a node stops dialing an unresponsive leader as soon as another node, possibly
 // itself, is elected.
 func TestDeadLeaderIsNotWaitedFor(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		group := &changingGroup{leader: "n2", changed: make(chan struct{})}
 		silent := func(ctx context.Context, _ string) (net.Conn, error) {
 			<-ctx.Done()

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/reporting"
-	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -15,7 +15,7 @@ import (
 
 // TestLeaderChangeIsSpread: a primary that needs a lease learns of a new leader at once, the rest within an interval.
 func TestLeaderChangeIsSpread(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const hosts = 2000
 		all := newSessionTable()
 		var primary *session

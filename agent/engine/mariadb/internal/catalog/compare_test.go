@@ -6,8 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/witnessd/witnessd/test/virtualtime"
+	"testing/synctest"
 )
 
 func TestComparison(t *testing.T) {
@@ -75,7 +74,7 @@ func TestComparison(t *testing.T) {
 }
 
 func TestReadAllJoinsPages(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		all := []Name{{Database: "a"}, {Database: "b"}, {Database: "c"}}
 		oneByOne := Source(func(_ context.Context, r Request) (Page, error) {
 			names := r.Names

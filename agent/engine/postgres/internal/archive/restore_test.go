@@ -9,12 +9,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestCheckBackup(t *testing.T) {
@@ -80,7 +80,7 @@ func TestExpiredWALIsNoGap(t *testing.T) {
 }
 
 func TestStallCountsFromTheLastWrite(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		err := awaitStall(t.Context(), func() int64 { return int64(min(time.Since(began), time.Hour)) })
 		if got, want := time.Since(began), time.Hour+stallTimeout; err == nil || got != want {

@@ -33,8 +33,8 @@ func TestTextOfUnverifiedCommits(t *testing.T) {
 
 func TestOnlyAReplicasCommitsAreReplicated(t *testing.T) {
 	for d, want := range map[Discarded]bool{
-		{Committed: 1}:                     false,
-		{Committed: 1, NoSignOfLoss: true}: true,
+		{Committed: 1}:                                           false,
+		{Committed: 1, NoSignOfLoss: true}:                       true,
 		{Committed: 1, NoSignOfLoss: true, Unacknowledged: true}: false,
 	} {
 		if got := (Summary{Discarded: d}).Divergence(); got.Replicated != want {

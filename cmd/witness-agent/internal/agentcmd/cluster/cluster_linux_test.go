@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"golang.org/x/sys/unix"
 
@@ -15,12 +16,11 @@ import (
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/shareddir"
 	"github.com/witnessd/witnessd/internal/clustertoken"
 	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func runOnCluster(t *testing.T, name, text string, test func(t *testing.T, a, b *fakeNode)) {
 	t.Run(name, func(t *testing.T) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			a, b := newFakeCluster(t, text)
 			test(t, a, b)
 		})

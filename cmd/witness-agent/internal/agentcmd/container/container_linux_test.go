@@ -11,13 +11,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func writeFiles(t *testing.T, dir string, files map[string]string) {
@@ -161,7 +161,7 @@ func TestWithoutWitnessOnlyAPairedPartnerIsCertain(t *testing.T) {
 func TestAwaitFirstAnswer(t *testing.T) {
 	errNoLeader := errors.New("no leader")
 	for election, want := range map[time.Duration]error{0: nil, 7 * time.Second: nil, time.Hour: errNoLeader} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), witnessTimeout)
 			defer cancel()
 			began := time.Now()

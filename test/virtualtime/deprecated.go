@@ -1,0 +1,15 @@
+// Package virtualtime forwards to testing/synctest.
+//
+// Deprecated: this path only keeps programs written for earlier releases compiling.
+package virtualtime
+
+import (
+	"testing"
+	"testing/synctest"
+)
+
+// Test calls [synctest.Test].
+func Test(t *testing.T, f func(*testing.T)) {
+	t.Helper()
+	synctest.Test(t, f)
+}

@@ -109,8 +109,6 @@ linters:
           msg: write to the io.Writer that main hands over, or log
         - pattern: ^print(ln)?$
           msg: left over from debugging
-        - pattern: ^synctest\.Test$
-          msg: the race detector can die in it; use virtualtime.Test
     funlen:
       lines: 70
       statements: -1
@@ -126,6 +124,8 @@ linters:
           alias: logv1
     lll:
       line-length: 120 # write for 100; the rest is for a line that is worse when broken
+    modernize:
+      disable: [embedlit] # the name of an embedded struct tells the reader which fields belong together
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -190,3 +190,6 @@ linters:
       # Nothing is lost when closing what was only read fails.
       - linters: [errcheck]
         source: ^\s*defer .*\.Close\(\)
+      # Users' backup keys are X25519 keys, which age deprecates. They must keep working, so the tests use them too.
+      - linters: [staticcheck]
+        text: ^SA1019. filippo\.io/age\.(ParseRecipients|GenerateX25519Identity) is

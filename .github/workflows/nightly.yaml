@@ -49,6 +49,10 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - if: matrix.job == 'versions' || matrix.job == 'upgrades' # PostgreSQL 16 comes from conda-forge
         uses: mamba-org/setup-micromamba@v2
+      - if: matrix.job == 'apps'
+        uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       - run: make tools FOR="$JOB"
       - run: make nightly RUN="$JOB"
       - if: always()

@@ -242,8 +242,7 @@ func TestExpiredCertificateIsAnError(t *testing.T) {
 		a.start()
 		time.Sleep(2 * time.Minute)
 		w.dropConnections()
-		time.Sleep(5 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Second)
 		for _, want := range []string{"the certificate of this host has expired", "reason=TLS_FAILED"} {
 			if strings.Count(log.String(), want) != 1 {
 				t.Errorf("want %q once:\n%s", want, log)

@@ -62,8 +62,7 @@ func TestEndpointsOfAnAgent(t *testing.T) {
 			w.procedure = &witnessv1.Procedure{Kind: witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER,
 				Step: witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE, Epoch: 1}
 		})
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if h.db.currentRole() != engine.RolePrimary || code("/primary") != http.StatusServiceUnavailable {
 			t.Errorf("handing over: database %v, /primary %d", h.db.currentRole(), code("/primary"))
 		}

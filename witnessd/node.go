@@ -2,7 +2,6 @@ package witnessd
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"uuid"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -256,12 +256,7 @@ func (c Config) configuredNodes() []ledger.Node {
 }
 
 // newID returns a random UUID. Ids must be unique without coordination, across nodes and restores.
-func newID() pair.ID {
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails
-	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
-	return pair.ID(fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:]))
-}
+func newID() pair.ID { return pair.ID(uuid.NewV4().String()) }
 
 // transferTimeout limits how long a node waits for a leadership transfer.
 const transferTimeout = 3 * time.Second

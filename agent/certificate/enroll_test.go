@@ -218,8 +218,7 @@ func TestRenewal(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			o := &fakeSigner{house: identitytest.New(t, "house"), refusal: refused("NO_AUTHORITY")}
 			_, log := startRenewals(t, o)
-			time.Sleep(29 * day)
-			synctest.Wait()
+			synctest.Sleep(29 * day)
 			if n := o.asked.Load(); n < 7 || n > 9 {
 				t.Errorf("asked %d times in 9 days", n)
 			}
@@ -234,8 +233,7 @@ func TestRenewal(t *testing.T) {
 			own, log := startRenewals(t, o)
 			k := own.Identity
 			first := k.Expires()
-			time.Sleep(22 * day)
-			synctest.Wait()
+			synctest.Sleep(22 * day)
 			logged := strings.Count(log.String(), "not renewed")
 			o.refuse(nil)
 			time.Sleep(day)
@@ -243,8 +241,7 @@ func TestRenewal(t *testing.T) {
 				t.Fatal("not renewed")
 			}
 			o.refuse(refused("INTERNAL"))
-			time.Sleep(22 * day)
-			synctest.Wait()
+			synctest.Sleep(22 * day)
 			if n := strings.Count(log.String(), "not renewed"); logged < 1 || logged > 6 || n-logged < 1 || n-logged > 6 {
 				t.Errorf("logged %d times for the first certificate, %d times for the second", logged, n-logged)
 			}
@@ -316,8 +313,7 @@ func TestRenewalLeavesOthersFilesAlone(t *testing.T) {
 				if tt.early {
 					put()
 				}
-				time.Sleep(2 * day)
-				synctest.Wait()
+				synctest.Sleep(2 * day)
 				if got, err := os.ReadFile(own.Config.TLS.Cert); err != nil || len(want) == 0 || string(got) != string(want) {
 					t.Errorf("tls.crt was overwritten: %v", err)
 				}

@@ -32,8 +32,7 @@ func TestKernelBounded(t *testing.T) {
 		}
 		see("the kernel has not confirmed the expiry", false)
 		b.rules.failCall("renew", nil)
-		time.Sleep(2 * retryDelay)
-		synctest.Wait()
+		synctest.Sleep(2 * retryDelay)
 		see("confirmed", true)
 		if err := b.OpenNow("main", Right{Endless: true}); err != nil {
 			t.Error(err)
@@ -74,8 +73,7 @@ func TestKernelGuardAndLetGoRetry(t *testing.T) {
 		}
 		b.rules.failCall("arrange", nil)
 		b.rules.failCall("shut", nil)
-		time.Sleep(2 * retryDelay)
-		synctest.Wait()
+		synctest.Sleep(2 * retryDelay)
 		if got := b.rules.letGo; len(got) != 1 || got[0] != "left" {
 			t.Errorf("released %v, want left", got)
 		}

@@ -182,8 +182,7 @@ func TestKernelRenewsAndCloses(t *testing.T) {
 		if got := b.rules.openUntil("main"); got != until {
 			t.Errorf("open until %v, want %v", got, until)
 		}
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if got := b.rules.openUntil("main"); got != 0 {
 			t.Error("the agent did not close the port on expiry")
 		}
@@ -284,8 +283,7 @@ func TestKernelRetriesFailures(t *testing.T) {
 		}
 		b.rules.failCall("shut", nil)
 		b.rules.failCall("arrange", nil)
-		time.Sleep(2 * retryDelay)
-		synctest.Wait()
+		synctest.Sleep(2 * retryDelay)
 		if got := b.rules.openUntil("main"); got != 0 || b.Healthy() != nil {
 			t.Errorf("open until %v, healthy %v; want it closed eventually", got, b.Healthy())
 		}
@@ -293,8 +291,7 @@ func TestKernelRetriesFailures(t *testing.T) {
 		b.Open("main", Right{Endless: true})
 		time.Sleep(time.Second)
 		b.rules.failCall("renew", nil)
-		time.Sleep(2 * retryDelay)
-		synctest.Wait()
+		synctest.Sleep(2 * retryDelay)
 		if b.rules.openUntil("main") == 0 || b.Stats().Late == 0 {
 			t.Errorf("not opened, or not counted: %+v", b.Stats())
 		}
@@ -310,8 +307,7 @@ func TestKernelAfterSleep(t *testing.T) {
 		b.Open("main", Right{Until: b.now().Add(10 * time.Second)})
 		synctest.Wait()
 		b.slept.Store(int64(time.Minute))
-		time.Sleep(maxResumeDelay)
-		synctest.Wait()
+		synctest.Sleep(maxResumeDelay)
 		if got := b.rules.openUntil("main"); got != 0 {
 			t.Error("still open after a suspend")
 		}
@@ -327,8 +323,7 @@ func TestKernelSleepsInRenewal(t *testing.T) {
 		}
 		until := b.now().Add(30 * time.Second)
 		b.Open("main", Right{Until: until})
-		time.Sleep(maxResumeDelay)
-		synctest.Wait()
+		synctest.Sleep(maxResumeDelay)
 		if got := b.rules.openUntil("main"); got != until {
 			t.Errorf("open until %v, want %v", got, until)
 		}
@@ -347,8 +342,7 @@ func TestKernelRestoresItsRules(t *testing.T) {
 		time.Sleep(checkInterval + retryDelay)
 		b.rules.failCall("intact", nil)
 		b.rules.failCall("arrange", nil)
-		time.Sleep(checkInterval)
-		synctest.Wait()
+		synctest.Sleep(checkInterval)
 		if b.Stats().Rebuilt == 0 {
 			t.Error("not counted")
 		}

@@ -116,8 +116,7 @@ func TestOneCallAfterTheOther(t *testing.T) {
 		expect(t, "initial dials", dials()-before, 1)
 		a.sendHeartbeat(1, true)
 		a.sendHeartbeat(2, true)
-		time.Sleep(500 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(500 * time.Millisecond)
 		expect(t, "dials a moment later", dials()-before, 2)
 	})
 }

@@ -222,8 +222,7 @@ func TestPartnerNotHeardOfYet(t *testing.T) {
 			Detail: "host db2 knows of no pair that it shares with host db1",
 		}})
 		b.SetPeers(map[string]string{"db1": a.address})
-		time.Sleep(500 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(500 * time.Millisecond)
 		a.sendRequest("db2", 2)
 		b.sendRequest("db1", 1)
 		expect(t, "answers", a.answers.all(), []string{"db2 2 1"})

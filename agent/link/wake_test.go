@@ -87,8 +87,7 @@ func TestLeavesOlderGeneration(t *testing.T) {
 		w.agent = newAgentWith(t, w.net, o)
 		time.Sleep(5 * time.Minute)
 		recovered.start()
-		time.Sleep(5 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Second)
 		staysWithRecovered()
 	})
 }

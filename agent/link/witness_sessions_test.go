@@ -78,8 +78,7 @@ func TestNoWelcome(t *testing.T) {
 		a.sendHeartbeat(1, true)
 		time.Sleep(59999 * time.Millisecond)
 		expect(t, "reported before the timeout", len(a.states.all()), 0)
-		time.Sleep(2 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Millisecond)
 		expect(t, "reported after the timeout", a.states.drain(), []link.SessionState{{
 			Endpoint: d.address, Reason: link.ReasonNotReached,
 			Detail: "timed out opening the connection",

@@ -350,8 +350,7 @@ func TestPreferredNodeFallsSilent(t *testing.T) {
 		}
 		time.Sleep(link.ReserveTime + link.ReserveTimeout - time.Millisecond)
 		expect(t, "up just before keepalive gives up", w.lastState(cut.address).Up, true)
-		time.Sleep(2 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Millisecond)
 		expect(t, "up just after", w.lastState(cut.address).Up, false)
 		time.Sleep(20 * time.Second)
 		w.net.heal(cut.address)

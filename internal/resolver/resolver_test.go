@@ -169,8 +169,7 @@ func TestChangesAreAnnounced(t *testing.T) {
 		defer r.Close()
 		want := func(after time.Duration, addresses string, count int64) {
 			t.Helper()
-			time.Sleep(after)
-			synctest.Wait()
+			synctest.Sleep(after)
 			if got := fmt.Sprint(r.Addresses("192.0.2.7", "db", "", "*")); got != addresses || changes.Load() != count {
 				t.Errorf("got %s after %d changes, want %s after %d", got, changes.Load(), addresses, count)
 			}

@@ -1,19 +1,16 @@
 package fleet
 
 import (
-	"crypto/rand"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
+	"uuid"
 )
 
 // beginBoot makes the next start of a host look like a new boot: its run directory is empty and, in a namespace, its
 // programs read another boot ID. Otherwise the agent would take a power cut for its own restart.
 func (h *Host) beginBoot() error {
-	var id [16]byte
-	_, _ = rand.Read(id[:]) // never fails
-	text := fmt.Appendf(nil, "%x-%x-%x-%x-%x\n", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+	text := []byte(uuid.NewV4().String() + "\n")
 	h.rebooted = true
 	sockets, _ := filepath.Glob(filepath.Join(h.Path(SocketDir), "*")) // on a real host they are in /run too
 	for _, path := range sockets {

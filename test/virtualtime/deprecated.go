@@ -1,6 +1,6 @@
 // Package virtualtime forwards to testing/synctest.
 //
-// Deprecated: this path only keeps programs written for earlier releases compiling.
+// Deprecated: use [synctest.Test]. This path only keeps programs written for earlier releases compiling.
 package virtualtime
 
 import (

@@ -38,8 +38,7 @@ func newArmedPair(t *testing.T) (c *leader, o *arbiter.Term, a, b *agent) {
 // runAndSettle runs do and waits for its effects.
 func runAndSettle(do func()) {
 	do()
-	time.Sleep(100 * time.Millisecond)
-	synctest.Wait()
+	synctest.Sleep(100 * time.Millisecond)
 }
 
 func TestAnswersWaitForConfirmation(t *testing.T) {
@@ -48,8 +47,7 @@ func TestAnswersWaitForConfirmation(t *testing.T) {
 		c.log.set(func() { c.log.held = true })
 		before := len(a.answers)
 		runAndSettle(func() { a.sendHeartbeat(nil) })
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if got := len(a.answers); got != before {
 			t.Fatalf("%d answers without confirmation", got-before)
 		}
@@ -76,8 +74,7 @@ func TestRecheckOnConfirmation(t *testing.T) {
 					pair.ReasonChangeUndecided)
 			}
 		}
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Second)
 		if !c.hasEvent(pair.FactPromoted) {
 			t.Error("not promoted")
 		}
@@ -123,8 +120,7 @@ func TestNotProposedIsTriedAgain(t *testing.T) {
 			t.Fatal("promoted without a log")
 		}
 		runAndSettle(func() { c.log.set(func() { c.log.fail = nil }) })
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if !c.hasEvent(pair.FactPromoted) {
 			t.Errorf("not promoted after the log came back: %v", c.eventKinds())
 		}
@@ -144,13 +140,11 @@ func TestGraceAfterTakeover(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		b.sendHeartbeat(nil)
-		time.Sleep(2999*time.Millisecond - time.Since(start))
-		synctest.Wait()
+		synctest.Sleep(2999*time.Millisecond - time.Since(start))
 		if c.hasEvent(pair.FactPromoted) {
 			t.Fatalf("promoted within %v of the takeover", time.Since(start))
 		}
-		time.Sleep(100 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(100 * time.Millisecond)
 		if !c.hasEvent(pair.FactPromoted) {
 			t.Errorf("not promoted %v after the takeover", time.Since(start))
 		}
@@ -187,14 +181,12 @@ func TestReleasePromotesAtOnce(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
 		nudges := b.nudges.Load()
 		a.sendHeartbeat(func(r *pair.Report) { r.Released, r.ReleasedEverything, r.AskLease = 1, true, false })
-		time.Sleep(5 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Millisecond)
 		if b.nudges.Load() == nudges && !c.hasEvent(pair.FactPromoted) {
 			t.Error("mirror was not nudged")
 		}
 		b.sendHeartbeat(nil)
-		time.Sleep(5 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Millisecond)
 		if !c.hasEvent(pair.FactPromoted) {
 			t.Errorf("not promoted within 10 ms of the release: %v", c.eventKinds())
 		}
@@ -247,13 +239,11 @@ func TestLostPrimary(t *testing.T) {
 		// The mirror's next heartbeat must arrive while the promotion is being recorded, not a round trip later.
 		c.log.set(func() { c.log.delay = 30 * time.Millisecond })
 		nudges := b.nudges.Load()
-		time.Sleep(20 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(20 * time.Millisecond)
 		if b.nudges.Load() == nudges || c.hasEvent(pair.FactPromoted) {
 			t.Errorf("%d nudges before the promotion is recorded", b.nudges.Load()-nudges)
 		}
-		time.Sleep(30 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(30 * time.Millisecond)
 		if !c.hasEvent(pair.FactPromoted) {
 			live := c.readPair(o, "sales")
 			t.Errorf("not promoted %v after the last lease was asked for: %v", time.Since(granted),

@@ -19,7 +19,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -371,12 +370,6 @@ func metricValue(t *testing.T, registry *prometheus.Registry, name, hook string)
 	}
 	t.Errorf("no metric %s of %s", name, hook)
 	return 0
-}
-
-// advanceTime advances virtual time and waits for the effects.
-func advanceTime(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
 }
 
 func newHook(name string) Hook {

@@ -29,19 +29,19 @@ func TestDelivered(t *testing.T) {
 		none := newHook("none")
 		none.Pairs = []string{"payroll-*"}
 		registry := g.makeLeader("n1", all, some, none)
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		if n := len(g.inbox.deliveriesTo(fast)); n > 0 {
 			t.Errorf("%d earlier events were delivered", n)
 		}
 		g.addEvents(1, pair.FactArmed)
 		g.addEvents(1, pair.FactExposed)
-		advanceTime(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		g.inbox.checkDelivered(t, fast, 7, 8)
 		g.inbox.checkDelivered(t, slow, 8, 8)
 		if n := len(g.inbox.deliveriesTo("none.example")); n > 0 {
 			t.Errorf("%d events of another pair", n)
 		}
-		advanceTime(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		for name, want := range map[string]uint64{"fast": 8, "slow": 8, "none": 6} {
 			if at, _ := g.anyLedger().Delivered(name); at != want {
 				t.Errorf("%s is recorded at %d, want %d", name, at, want)
@@ -62,12 +62,12 @@ func TestBeginsWhenEveryNodeReads(t *testing.T) {
 		g := newGroup(t)
 		g.ledgers["n1"] = ledger.New()
 		g.makeLeader("n1", newHook("fast"))
-		advanceTime(time.Minute)
+		synctest.Sleep(time.Minute)
 		if g.cursorWrites() > 0 {
 			t.Fatal("a cursor was saved before every node supports cursors")
 		}
 		g.appendEntry(ledger.EncodeRaise(1))
-		advanceTime(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		if _, begun := g.anyLedger().Delivered("fast"); !begun {
 			t.Error("not begun")
 		}
@@ -81,20 +81,20 @@ func TestCursorsAreCoalesced(t *testing.T) {
 		deaf := newHook("none")
 		deaf.Pairs = []string{"other"}
 		g.makeLeader("n1", newHook("fast"), newHook("slow"), deaf)
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		begun := g.cursorWrites()
 		for range 1000 {
 			g.addEvents(1, pair.FactArmed)
-			advanceTime(10 * time.Millisecond)
+			synctest.Sleep(10 * time.Millisecond)
 		}
 		if n := g.cursorWrites() - begun; n < 9 || n > 12 {
 			t.Errorf("%d entries in 10 s", n)
 		}
-		advanceTime(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		g.inbox.checkDelivered(t, fast, 2, 1001)
 		g.inbox.checkDelivered(t, slow, 2, 1001)
 		quiet := g.cursorWrites()
-		advanceTime(time.Hour)
+		synctest.Sleep(time.Hour)
 		if n := g.cursorWrites(); n != quiet {
 			t.Errorf("%d entries while nothing happened", n-quiet)
 		}
@@ -111,10 +111,10 @@ func TestLeaderChange(t *testing.T) {
 		g := newGroup(t, "n1", "n2")
 		g.inbox.setResponder(slow, respondWith(200, 300*time.Millisecond))
 		g.makeLeader("n1", newHook("fast"), newHook("slow"))
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		for i := range 40 {
 			g.addEvents(1, pair.FactArmed)
-			advanceTime(150 * time.Millisecond)
+			synctest.Sleep(150 * time.Millisecond)
 			if i == 20 {
 				g.makeLeader("n2", newHook("fast"), newHook("slow"))
 			}
@@ -122,7 +122,7 @@ func TestLeaderChange(t *testing.T) {
 				g.stop("n1")
 			}
 		}
-		advanceTime(time.Minute)
+		synctest.Sleep(time.Minute)
 		again := g.inbox.checkDelivered(t, fast, 2, 41)
 		g.inbox.checkDelivered(t, slow, 2, 41)
 		if again == 0 || again > 20 {
@@ -138,14 +138,14 @@ func TestLeaderChangeBeforeTheFirst(t *testing.T) {
 		g := newGroup(t, "n1", "n2")
 		g.inbox.setResponder(fast, respondWith(503, 0))
 		g.makeLeader("n1", newHook("fast"))
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		g.addEvents(3, pair.FactArmed)
-		advanceTime(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		g.stop("n1")
 		g.addEvents(3, pair.FactArmed)
 		g.inbox.setResponder(fast, nil)
 		g.makeLeader("n2", newHook("fast"))
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		g.inbox.checkDelivered(t, fast, 2, 7)
 	})
 }
@@ -155,13 +155,13 @@ func TestRestartOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1", "n2", "n3")
 		g.makeLeader("n1", newHook("fast"))
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		g.addEvents(10, pair.FactArmed)
-		advanceTime(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		g.restart()
 		g.addEvents(5, pair.FactArmed)
 		g.makeLeader("n3", newHook("fast"))
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		if again := g.inbox.checkDelivered(t, fast, 2, 16); again > 0 {
 			t.Errorf("%d events were redelivered, although they were recorded seconds before", again)
 		}
@@ -174,15 +174,15 @@ func TestDownForAnHour(t *testing.T) {
 		g := newGroup(t, "n1")
 		g.inbox.setResponder(fast, respondWith(0, 0))
 		registry := g.makeLeader("n1", newHook("fast"))
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		g.addEvents(1, pair.FactPromoted)
-		advanceTime(8 * time.Second) // called at 0, 1, 3, 7 s, about
+		synctest.Sleep(8 * time.Second) // called at 0, 1, 3, 7 s, about
 		if n := g.inbox.callCount(fast); n < 3 || n > 5 {
 			t.Errorf("%d calls in 8 s", n)
 		}
 		for range 60 {
 			g.addEvents(1, pair.FactArmed)
-			advanceTime(time.Minute)
+			synctest.Sleep(time.Minute)
 		}
 		if n := g.inbox.callCount(fast); n < 50 || n > 90 {
 			t.Errorf("%d calls in an hour, want about one a minute", n)
@@ -195,7 +195,7 @@ func TestDownForAnHour(t *testing.T) {
 		}
 		g.inbox.setResponder(fast, nil)
 		back := time.Now()
-		advanceTime(73 * time.Second)
+		synctest.Sleep(73 * time.Second)
 		g.inbox.checkDelivered(t, fast, 2, 62)
 		got := g.inbox.deliveriesTo(fast)
 		t.Logf("%d events within %v of the receiver's return", len(got), got[len(got)-1].at.Sub(back))
@@ -212,15 +212,15 @@ func TestSlowBesideFast(t *testing.T) {
 		g.inbox.setResponder(slow, respondWith(200, 4*time.Second))
 		g.inbox.setResponder("dead.example", respondWith(200, time.Hour))
 		g.makeLeader("n1", newHook("slow"), newHook("dead"), newHook("fast"))
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		start := time.Now()
 		g.addEvents(100, pair.FactArmed)
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		g.inbox.checkDelivered(t, fast, 2, 101)
 		if n := len(g.inbox.deliveriesTo(slow)); n != 0 {
 			t.Errorf("the slow one has %d", n)
 		}
-		advanceTime(400 * time.Second)
+		synctest.Sleep(400 * time.Second)
 		g.inbox.checkDelivered(t, slow, 2, 101)
 		got := g.inbox.deliveriesTo(slow)
 		if took := got[len(got)-1].at.Sub(start); took > 405*time.Second {
@@ -243,12 +243,12 @@ func TestMissed(t *testing.T) {
 		g := newGroup(t, "n1")
 		g.inbox.setResponder(fast, respondWith(503, 0))
 		g.makeLeader("n1", newHook("fast"))
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		g.addEvents(1, pair.FactPromoted) // 2, which the webhook holds
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		g.addEvents(20_500, pair.FactArmed) // up to 20502; the history keeps 10,000
 		g.inbox.setResponder(fast, nil)
-		advanceTime(2 * time.Minute)
+		synctest.Sleep(2 * time.Minute)
 		got := g.inbox.deliveriesTo(fast)
 		if len(got) != 10_002 || got[0].sequence != 2 || got[1].kind != "missed" {
 			t.Fatalf("got %d, first %+v, %+v", len(got), got[0], got[1])
@@ -288,21 +288,21 @@ func TestAnswers(t *testing.T) {
 				g := newGroup(t, "n1")
 				g.inbox.setResponder(fast, tt.answer)
 				g.makeLeader("n1", newHook("fast"))
-				advanceTime(time.Second)
+				synctest.Sleep(time.Second)
 				g.addEvents(2, pair.FactArmed)
 				start := time.Now()
-				advanceTime(20 * time.Second)
+				synctest.Sleep(20 * time.Second)
 				if n := g.inbox.callCount(fast); n < tt.calls || n > tt.calls+1 {
 					t.Errorf("%d calls in 20 s, want %d", n, tt.calls)
 				}
 				g.inbox.setResponder(fast, nil)
 				for len(g.inbox.deliveriesTo(fast)) == 0 && time.Since(start) < 2*time.Hour {
-					advanceTime(100 * time.Millisecond)
+					synctest.Sleep(100 * time.Millisecond)
 				}
 				if took := time.Since(start); tt.wait > 0 && (took < tt.wait || took > tt.upTo) {
 					t.Errorf("called again after %v, want %v to %v", took, tt.wait, tt.upTo)
 				}
-				advanceTime(time.Second)
+				synctest.Sleep(time.Second)
 				g.inbox.checkDelivered(t, fast, 2, 3)
 			})
 		})
@@ -314,17 +314,17 @@ func TestLogFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, "n1")
 		g.makeLeader("n1", newHook("fast"))
-		advanceTime(time.Second)
+		synctest.Sleep(time.Second)
 		g.mu.Lock()
 		g.fail = errors.New("too busy")
 		g.mu.Unlock()
 		g.addEvents(3, pair.FactArmed)
-		advanceTime(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		g.inbox.checkDelivered(t, fast, 2, 4)
 		g.mu.Lock()
 		g.fail = nil
 		g.mu.Unlock()
-		advanceTime(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		if at, _ := g.anyLedger().Delivered("fast"); at != 4 {
 			t.Errorf("recorded at %d, want 4", at)
 		}

@@ -279,8 +279,7 @@ func TestHealthStalls(t *testing.T) {
 				var v Verdict
 				for range 30 * 5 {
 					v = h.Note(t.Context(), seen)
-					time.Sleep(200 * time.Millisecond)
-					synctest.Wait()
+					synctest.Sleep(200 * time.Millisecond)
 				}
 				if stalls := v.Stalled > 0; stalls != c.stalls {
 					t.Errorf("stalled for %v, want it %v (%s)", v.Stalled, c.stalls, v.Warning())
@@ -297,8 +296,7 @@ func TestHealthStalls(t *testing.T) {
 				seen.Run = "2"
 				for range 15 * 5 {
 					v = h.Note(t.Context(), seen)
-					time.Sleep(200 * time.Millisecond)
-					synctest.Wait()
+					synctest.Sleep(200 * time.Millisecond)
 				}
 				if v.Stalled != 0 || len(v.Warnings) != 0 {
 					t.Errorf("after a restart: stalled %v, %q", v.Stalled, v.Warnings)
@@ -367,8 +365,7 @@ func TestHealthExcludesWaitForMirror(t *testing.T) {
 			if stalls := v.Stalled > 0; stalls != (second >= 11) {
 				t.Errorf("after %d s it has stalled for %v", second, v.Stalled)
 			}
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 		}
 	})
 }

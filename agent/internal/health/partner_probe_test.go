@@ -33,8 +33,7 @@ func TestReach(t *testing.T) {
 		go func() { defer close(done); r.run(ctx) }()
 		after := func(d time.Duration, want string) {
 			t.Helper()
-			time.Sleep(d)
-			synctest.Wait()
+			synctest.Sleep(d)
 			got := ""
 			for _, w := range r.currentWarnings() {
 				got += fmt.Sprintf("%s not-ready=%v blocks=%v", w.Code, w.NotReady, w.BlocksSwitchover)

@@ -92,8 +92,7 @@ func TestSharing(t *testing.T) {
 			t.Errorf("applied %d times, last %+v; notified %d times", times-before, got, notified)
 		}
 		db.set(pending, errors.New("the server does not run"))
-		time.Sleep(settingsInterval)
-		synctest.Wait()
+		synctest.Sleep(settingsInterval)
 		if got := s.currentState(); got.Revision != 5 || got.RestartPending != nil {
 			t.Errorf("state of a stopped server: %+v", got)
 		}

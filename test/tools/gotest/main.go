@@ -137,11 +137,7 @@ func (o options) planCommands(packages []*goPackage) ([][]string, error) {
 	case "full":
 		add(all, fmt.Sprint("-p=", cores+2))
 	case "race":
-		// Under the detector, virtual time uses one core of each process, so the slowest package gets two processes.
-		split := func(p *goPackage) bool { return p.path() == "witnessd" }
-		add(split, "-race", "-skip=^Test[A-L]")
-		add(split, "-race", "-skip=^Test[^A-L]")
-		add(func(p *goPackage) bool { return p.isConcurrent() && !split(p) }, "-race", fmt.Sprint("-p=", cores))
+		add((*goPackage).isConcurrent, "-race", fmt.Sprint("-p=", cores))
 	case "e2e":
 		add((*goPackage).isConcurrent, "-race", "-p=1")
 		add(func(p *goPackage) bool { return !p.isConcurrent() }, "-p=2")

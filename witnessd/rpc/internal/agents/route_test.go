@@ -57,8 +57,7 @@ func TestDeadLeaderIsNotWaitedFor(t *testing.T) {
 		defer s.relays.Close()
 		began := time.Now()
 		go func() {
-			time.Sleep(limits.PeerTimeout / 10)
-			synctest.Wait()
+			synctest.Sleep(limits.PeerTimeout / 10)
 			group.setLeader("n1")
 		}()
 		s.relayTo(t.Context(), "n2")

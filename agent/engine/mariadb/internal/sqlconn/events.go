@@ -97,10 +97,7 @@ func (s *Session) AlignEvents(ctx context.Context) (failed error) {
 // alterEvent changes only an event's state. ALTER EVENT also stores the session's account and character set, so the
 // statement runs with the event's own.
 func (s *Session) alterEvent(ctx context.Context, one event, found Row, state string) error {
-	user, host := found["definer"], ""
-	if at := strings.LastIndexByte(user, '@'); at >= 0 {
-		user, host = user[:at], user[at+1:]
-	}
+	user, host, _ := strings.CutLast(found["definer"], "@")
 	definer := QuoteName(user)
 	if host != "" { // A role has none.
 		definer += "@" + QuoteName(host)

@@ -46,10 +46,7 @@ func (r Row) IsRemoteLogin() bool {
 
 // ClientName names the account and the host of a session of the process list.
 func (r Row) ClientName() string {
-	host := r["host"]
-	if at := strings.LastIndexByte(host, ':'); at >= 0 {
-		host = host[:at]
-	}
+	host, _, _ := strings.CutLast(r["host"], ":")
 	return r["user"] + " at " + host
 }
 

@@ -53,10 +53,30 @@ func Usage(cmd *cobra.Command, width int) string {
 		ungrouped = "Other commands"
 	}
 	add(ungrouped, listCommands(cmd, ""))
-	add("Flags", DocumentedFlags(cmd.LocalFlags()).FlagUsagesWrapped(width))
-	add("Global Flags", cmd.InheritedFlags().FlagUsagesWrapped(width))
-	add("Older Flags", olderFlags(cmd.LocalFlags()).FlagUsagesWrapped(width))
+	add("Flags", ListFlags(DocumentedFlags(cmd.LocalFlags()), width))
+	add("Global Flags", ListFlags(cmd.InheritedFlags(), width))
+	add("Older Flags", ListFlags(olderFlags(cmd.LocalFlags()), width))
 	return strings.Join(sections, "\n")
+}
+
+// PrintUsage prints [Usage] without wrapping. It replaces cobra's usage function.
+func PrintUsage(cmd *cobra.Command) error {
+	cmd.Print(Usage(cmd, 0))
+	return nil
+}
+
+// ListFlags returns the lines of help for flags. A boolean flag appears by its name alone. pflag would append
+// "[=true|false]", which is wrong for the forms of --wait and changes the text that scripts search for a flag.
+func ListFlags(flags *pflag.FlagSet, width int) string {
+	help := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.VisitAll(func(f *pflag.Flag) {
+		shown := *f
+		if f.Value.Type() == "bool" {
+			shown.Value = struct{ pflag.Value }{f.Value} // hides IsBoolFlag
+		}
+		help.AddFlag(&shown)
+	})
+	return help.FlagUsagesWrapped(width)
 }
 
 func listCommands(parent *cobra.Command, group string) string {

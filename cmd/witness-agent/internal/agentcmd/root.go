@@ -80,10 +80,7 @@ Exit codes: 0 success, 1 failure or an unknown command or flag, 2 wrong configur
 		cmdline.Group{Title: "Check this host", Commands: "status doctor config"},
 		cmdline.Group{Title: "Install and run", Commands: "setup enroll run container service cluster conformance"},
 		cmdline.Group{Title: "Repair and clean up", Commands: "break-glass fence free cleanup-upgrade"})
-	cmd.SetUsageFunc(func(cmd *cobra.Command) error {
-		cmd.Print(cmdline.Usage(cmd, 0))
-		return nil
-	})
+	cmd.SetUsageFunc(cmdline.PrintUsage)
 	// Give cobra's own commands summaries in the same style.
 	cmd.InitDefaultHelpCmd()
 	cmd.InitDefaultCompletionCmd()

@@ -57,6 +57,7 @@ func (r *runner) rootCommand() *cobra.Command {
 		cmdline.Group{Title: "Do maintenance", Commands: "host fleet procedure what-if"},
 		cmdline.Group{Title: "Monitor and diagnose", Commands: "status events console report support-bundle"},
 		cmdline.Group{Title: "Try, install and run the witness", Commands: "demo witness node token certs snapshot"})
+	cmd.SetUsageFunc(cmdline.PrintUsage)
 	cmd.SetFlagErrorFunc(explainFlagError)
 	registerCompletion(cmd, "output", cobra.FixedCompletions([]string{outputTable, outputJSON, outputYAML},
 		cobra.ShellCompDirectiveNoFileComp))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/version"
 )
 
@@ -66,6 +67,7 @@ Exit codes:
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.SetVersionTemplate("{{.Version}}\n")
+	cmd.SetUsageFunc(cmdline.PrintUsage)
 	cmd.SetFlagErrorFunc(func(at *cobra.Command, err error) error {
 		if at == cmd { // the root has only --version, so the flag was probably meant for run
 			err = fmt.Errorf("%w; to run a node: witnessd run --config FILE", err)

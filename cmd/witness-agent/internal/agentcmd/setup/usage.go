@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 )
 
 // printUsage replaces cobra's usage text with one that groups the flags by engine.
@@ -23,6 +25,7 @@ func (s *setup) printUsage(cmd *cobra.Command) error {
 	})
 	_, err := fmt.Fprintf(cmd.OutOrStderr(),
 		"Usage:\n  %s\n\nExamples:\n%s\n\nFlags:\n%s\nPostgreSQL and MariaDB Flags:\n%s\nSQL Server Flags:\n%s",
-		cmd.UseLine(), cmd.Example, common.FlagUsages(), database.FlagUsages(), sqlServer.FlagUsages())
+		cmd.UseLine(), cmd.Example,
+		cmdline.ListFlags(&common, 0), cmdline.ListFlags(&database, 0), cmdline.ListFlags(&sqlServer, 0))
 	return err
 }

@@ -61,7 +61,9 @@ func (r release) writeSBOM(t target, dir string) error {
 		return fmt.Errorf("write the SBOM: %w", err)
 	}
 	defer file.Close()
-	if err := cyclonedx.NewBOMEncoder(file, cyclonedx.BOMFileFormatJSON).SetPretty(true).Encode(bom); err != nil {
+	// The version is fixed, because users' scanners may reject the newest one, which the library would write.
+	encoder := cyclonedx.NewBOMEncoder(file, cyclonedx.BOMFileFormatJSON).SetPretty(true)
+	if err := encoder.EncodeVersion(bom, cyclonedx.SpecVersion1_6); err != nil {
 		return fmt.Errorf("write the SBOM: %w", err)
 	}
 	return file.Close()

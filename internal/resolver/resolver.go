@@ -281,14 +281,15 @@ func lookupSystem(ctx context.Context, host string) ([]netip.Addr, error) {
 	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 }
 
-// lookupAddresses returns distinct addresses in the order of lookup, or an error if there are none.
+// lookupAddresses returns distinct addresses in the order of lookup, or an error if there are none. They have no IPv6
+// zone, because callers compare them with the addresses of peers and interfaces.
 func lookupAddresses(ctx context.Context, lookup LookupFunc, host string) (addresses []netip.Addr, err error) {
 	found, err := lookup(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 	for _, ip := range found {
-		if ip = ip.Unmap(); !slices.Contains(addresses, ip) {
+		if ip = ip.Unmap().WithZone(""); !slices.Contains(addresses, ip) {
 			addresses = append(addresses, ip)
 		}
 	}

@@ -266,3 +266,13 @@ func TestListenUsesTheLastKnownAddress(t *testing.T) {
 		}
 	})
 }
+
+func TestAddressesHaveNoZone(t *testing.T) {
+	lookup := func(context.Context, string) ([]netip.Addr, error) {
+		return []netip.Addr{netip.MustParseAddr("fe80::1%eth0")}, nil
+	}
+	got, err := lookupAddresses(t.Context(), lookup, "db1")
+	if err != nil || len(got) != 1 || got[0].String() != "fe80::1" {
+		t.Errorf("got %v, %v; want fe80::1", got, err)
+	}
+}

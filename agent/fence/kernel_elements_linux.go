@@ -18,7 +18,7 @@ type element struct {
 }
 
 // changeElements applies the changes atomically. Renewals call it twice per second, so it bypasses package
-// nftables, which requests an acknowledgment per change and starts a goroutine per kernel call.
+// nftables, which requests an acknowledgment per change.
 //
 // The kernel (nfnetlink_rcv_batch) processes the batch during the send, so its responses are queued when the send
 // returns: errors first, then the requested acknowledgment. The first response therefore gives the outcome.

@@ -51,7 +51,7 @@ func (w *Wait) Set(text string) error {
 	if err != nil || !w.WasBool && text != strconv.FormatBool(waits) {
 		timeout, err := time.ParseDuration(text)
 		if err != nil || timeout <= 0 {
-			return errors.New("the duration must be positive and have a unit, as in --wait=90s or --wait=8h")
+			return errors.New("the duration must be positive and have a unit (s, m or h), as in --wait=90s or --wait=8h")
 		}
 		waits, w.Timeout = true, timeout
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -131,7 +132,8 @@ func (w *pairWaiter) wait(ctx context.Context, name string, limit time.Duration)
 		if u, ok := errors.AsType[*client.UnavailableError](nodes.LastError()); ok && u.NoLeader {
 			return u
 		}
-		why := "was unreachable at the end of the wait; " + rpcerror.Last(nodes)
+		why := "no answer at the end of the wait; " +
+			cmp.Or(rpcerror.Last(nodes), "it may have no leader, which witnessctl status shows")
 		return &client.UnavailableError{Attempts: []client.Attempt{{Endpoint: "the witness", Detail: why}}}
 	default:
 		return &waitTimeoutError{what: fmt.Sprintf("not %s within %s", w.wantedState(), view.Duration(limit)),

@@ -250,6 +250,17 @@ func TestWaitWithoutAQuorum(t *testing.T) {
 	})
 }
 
+// TestWaitEndsBeforeAnyAnswer: a node without a leader holds a request for a while before it refuses.
+func TestWaitEndsBeforeAnyAnswer(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.Do("WatchPairs", func(call nodetest.Call, _ func(proto.Message) error) error {
+			<-call.Context.Done()
+			return status.FromContextError(call.Context.Err()).Err()
+		})
+		c.expect("pair wait sales --armed --wait=2s", exitUnreached, "may have no leader")
+	})
+}
+
 // TestWaitRepeatsNoLine checks that watch messages older than the last poll are not printed.
 func TestWaitRepeatsNoLine(t *testing.T) {
 	withHarness(t, func(c *harness) {

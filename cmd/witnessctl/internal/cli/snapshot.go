@@ -30,7 +30,8 @@ the new one is complete and on disk. Only its owner can read it.
 With --encrypt-to the backup is encrypted with age (age-encryption.org) as it is received, so no plaintext
 reaches the disk. Generate a key with age-keygen -o KEYFILE, store KEYFILE away from the witness, and pass the
 public key (age1...) here. witnessd restore then needs --identity KEYFILE. With several recipients, any one of
-them can decrypt the file.`,
+them can decrypt the file. Post-quantum keys (age1pq1...) cannot be combined with classic ones, which
+age-keygen -pq=false generates.`,
 		Example: `  witnessctl snapshot /var/backups/witness-$(date +%F).snap
   witnessctl snapshot /var/backups/witness-$(date +%F).snap.age --encrypt-to @/etc/witnessd/backup.recipients`,
 		Args: exactArgs("FILE"),

@@ -66,8 +66,7 @@ func forceFenced(s *schedule, r *rand.Rand) {
 // forceReplica models an operator whose word is true when it is given. The members may boot right afterwards.
 func forceReplica(s *schedule, r *rand.Rand) {
 	w := s.pairs[0]
-	// Before a break glass is recorded, break-glass.md lets no other host continue while the survivor has its epoch file.
-	if w.record.Replicas == nil || slices.ContainsFunc(w.parts, (*host).hasUnrecordedOverride) {
+	if w.record.Replicas == nil || !w.mayPromoteReplica() {
 		return
 	}
 	req := promotionRequest(pick(r, w.record.Replicas.All()...).Host)
@@ -80,6 +79,12 @@ func forceReplica(s *schedule, r *rand.Rand) {
 	}
 	s.run(w.record.Policy.Lease + 2*time.Second)
 	s.submitRequest(w, req)
+}
+
+// mayPromoteReplica reports whether an operator may declare both members off. Before a break glass is recorded, the
+// manual lets no other host continue while the survivor has its epoch file; see TestSiteLostAfterBreakGlass.
+func (w *world) mayPromoteReplica() bool {
+	return !slices.ContainsFunc(w.parts, (*host).hasUnrecordedOverride)
 }
 
 // breakGlass models a truthful operator (rule R18): the hosts that the command names stay off until the witness has
@@ -210,6 +215,9 @@ func askCampaign(kind campaign.Kind) func(*schedule, *rand.Rand) {
 // failSiteOver switches the primary's site off, and keeps it off while the campaign runs.
 func failSiteOver(s *schedule, _ *rand.Rand) {
 	w := s.pairs[0]
+	if !w.mayPromoteReplica() {
+		return
+	}
 	from := w.primary().site
 	running := func(c campaign.Campaign) bool { return c.Kind == campaign.SiteFailover && c.UnderWay() }
 	for _, a := range s.agents {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -131,4 +132,41 @@ func TestSiteFailoverCampaign(t *testing.T) {
 		{"the furthest replica takes over", failOver(func(*world) {}, 2*time.Second)},
 		{"leader lost", failOver(func(w *world) { w.electLeader(time.Second) }, 6*time.Second)},
 	})
+}
+
+// TestSiteLostAfterBreakGlass follows lost-site.md. The witness cannot know of a break glass that it has not recorded,
+// and that host would serve again after its boot, so the operator deletes its epoch file first.
+func TestSiteLostAfterBreakGlass(t *testing.T) {
+	w := sitesWorld(t)
+	for _, name := range south {
+		w.mustSubmit(t, w.replicaRequest(name, name == "t", 0))
+		w.wantRecovery(t)
+	}
+	a := w.hosts["a"]
+	w.cut("a", "w")
+	w.powerOffHosts("b", "t")
+	w.run(10 * time.Second)
+	a.step(hold.Override{})
+	w.run(10 * time.Second)
+	if !a.hasUnrecordedOverride() {
+		t.Fatalf("a has not broken glass; %s", w.summary())
+	}
+
+	w.powerOffHosts("a")
+	w.run(5 * time.Second)
+	w.acceptLoss(w.missingWrites(w.hosts["s"].db))
+	w.startSiteCampaign(campaign.SiteFailover, "south")
+	if c := w.waitForCampaign(t, 15*time.Second); !c.Outcome.Done {
+		t.Fatalf("it ends with %+v", c.Outcome)
+	}
+
+	a.loseFile()
+	w.bootHosts("a")
+	w.run(15 * time.Second) // still cut off from the witness
+	w.heal("a", "w")
+	w.bootHosts("b", "t")
+	w.wantRecovery(t)
+	if w.record.Primary != "s" {
+		t.Errorf("want s as the primary; %s", w.summary())
+	}
 }

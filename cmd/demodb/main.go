@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/version"
 )
 
@@ -45,6 +46,7 @@ func newCommand() *cobra.Command {
 		},
 	}
 	run.SetVersionTemplate("{{.Version}}\n")
+	run.SetUsageFunc(cmdline.PrintUsage)
 	run.CompletionOptions.DisableDefaultCmd = true
 	run.PersistentFlags().StringVar(&dir, "dir", "", "data directory (required)")
 	run.Flags().StringVar(&listen, "listen", "127.0.0.1:7480", "address for clients and the mirror")

@@ -18,6 +18,7 @@ func TestCommandLine(t *testing.T) {
 		refusal string // a part of the error; "" if it succeeds
 	}{
 		{args: []string{"--help"}, out: "Do not keep data in it that you need."},
+		{args: []string{"--help"}, out: "--version "}, // without pflag's [=true|false]
 		{args: []string{"--version"}, out: version.Line("demodb") + "\n"},
 		{refusal: "--dir DIRECTORY is required"},
 		{args: []string{"init"}, refusal: "--dir DIRECTORY is required"},

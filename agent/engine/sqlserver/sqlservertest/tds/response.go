@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/big"
+	"slices"
 	"time"
 	"unicode/utf16"
+	"uuid"
 )
 
 // Kind is the type of a column.
@@ -230,18 +232,10 @@ func (w *writer) writeNumeric(digits string) {
 
 // encodeGUID returns a GUID in wire order: its first three groups are little-endian.
 func encodeGUID(text string) []byte {
-	var b [16]byte
-	var a uint32
-	var c, d uint16
-	var e uint16
-	var f uint64
-	if _, err := fmt.Sscanf(text, "%08x-%04x-%04x-%04x-%012x", &a, &c, &d, &e, &f); err != nil {
-		panic(fmt.Sprintf("%q is not a GUID: %v", text, err))
-	}
-	binary.LittleEndian.PutUint32(b[0:], a)
-	binary.LittleEndian.PutUint16(b[4:], c)
-	binary.LittleEndian.PutUint16(b[6:], d)
-	binary.BigEndian.PutUint64(b[8:], uint64(e)<<48|f)
+	b := uuid.MustParse(text)
+	slices.Reverse(b[0:4])
+	slices.Reverse(b[4:6])
+	slices.Reverse(b[6:8])
 	return b[:]
 }
 

@@ -100,21 +100,6 @@ func (in *Instance) localConfig(
 	return cfg, file, nil
 }
 
-// parseConfig returns connection settings whose DialFunc the caller must set. Parsing reads the password file and
-// certificates, whose disk may hang, so the connections that a failover may wait for fall back to the last result.
-func (in *Instance) parseConfig(params map[string]string) (*pgconn.Config, error) {
-	dsn := sqlconn.DSN(params)
-	parse := func() (*pgconn.Config, error) { return pgconn.ParseConfig(dsn) }
-	if params["dbname"] != in.Cfg.Database || params["password"] != "" {
-		return parse()
-	}
-	cfg, err := in.configs.Read(dsn, parse)
-	if err != nil {
-		return nil, err
-	}
-	return cfg.Copy(), nil
-}
-
 // connectOtherDatabase connects to another database when the configured one is gone, closed or damaged: nothing that
 // the engine asks depends on it. template1 is only asked for names, because no database can be created while it is in
 // use.

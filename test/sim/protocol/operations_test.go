@@ -81,8 +81,9 @@ func forceReplica(s *schedule, r *rand.Rand) {
 	s.submitRequest(w, req)
 }
 
-// mayPromoteReplica reports whether an operator may declare both members off. Before a break glass is recorded, the
-// manual lets no other host continue while the survivor has its epoch file; see TestSiteLostAfterBreakGlass.
+// mayPromoteReplica reports whether an operator may declare both members off. The manual keeps a host with an
+// unrecorded break glass off the network until its epoch file is deleted, which the random boots would not respect.
+// TestSiteLostAfterBreakGlass follows those steps.
 func (w *world) mayPromoteReplica() bool {
 	return !slices.ContainsFunc(w.parts, (*host).hasUnrecordedOverride)
 }

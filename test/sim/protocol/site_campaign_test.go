@@ -134,7 +134,7 @@ func TestSiteFailoverCampaign(t *testing.T) {
 	})
 }
 
-// TestSiteLostAfterBreakGlass follows lost-site.md. The witness cannot know of a break glass that it has not recorded,
+// TestSiteLostAfterBreakGlass follows break-glass.md. The witness cannot know of a break glass that it has not recorded,
 // and that host would serve again after its boot, so the operator deletes its epoch file first.
 func TestSiteLostAfterBreakGlass(t *testing.T) {
 	w := sitesWorld(t)

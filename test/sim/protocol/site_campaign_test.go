@@ -134,8 +134,8 @@ func TestSiteFailoverCampaign(t *testing.T) {
 	})
 }
 
-// TestSiteLostAfterBreakGlass follows break-glass.md. The witness cannot know of a break glass that it has not recorded,
-// and that host would serve again after its boot, so the operator deletes its epoch file first.
+// TestSiteLostAfterBreakGlass follows break-glass.md. The witness cannot know of a break glass that it has not
+// recorded, and that host would serve again after its boot, so the operator deletes its epoch file first.
 func TestSiteLostAfterBreakGlass(t *testing.T) {
 	w := sitesWorld(t)
 	for _, name := range south {

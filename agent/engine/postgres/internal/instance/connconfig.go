@@ -51,7 +51,7 @@ func preloadClientCertificate(cfg *pgconn.Config, params map[string]string) {
 		cmp.Or(params["sslcert"], os.Getenv("PGSSLCERT"), filepath.Join(defaults, "postgresql.crt")),
 		cmp.Or(params["sslkey"], os.Getenv("PGSSLKEY"), filepath.Join(defaults, "postgresql.key")))
 	if err != nil {
-		return // There is none, or only pgconn can decrypt its key. Parsing has reported any other fault.
+		return // There is no certificate, or only pgconn can decrypt its key. Parsing has reported any other fault.
 	}
 	for _, c := range configs {
 		c.Certificates = []tls.Certificate{certificate}

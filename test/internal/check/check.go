@@ -72,6 +72,7 @@ type judge struct {
 	byID     map[int64]workload.Op
 	final    workload.Copy // the primary's
 	canceled []workload.Op // those that may have waited for the mirror
+	undone   []undonePromotion
 
 	// Set by findFailedWrites.
 	failedWrites []time.Time         // their ends
@@ -124,6 +125,7 @@ func (j *judge) checkService() {
 	j.checkLoss()
 	j.checkCopies()
 	j.findFailedWrites()
+	j.findUndonePromotions()
 	if positions, ok := j.checkLists(); ok {
 		j.checkLinearizable()
 		j.checkReads(positions)

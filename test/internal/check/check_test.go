@@ -54,17 +54,20 @@ func (s *script) loseThree(permitted bool) {
 	s.commit("b")
 }
 
-// readAfterLossOf12 permits the loss of a's last commit, and then of all that b does. The copies keep that commit.
+// readAfterLossOf12 permits the loss of a's last commit, and reads on b. The copies keep that commit.
 func (s *script) readAfterLossOf12(seen int64) {
-	s.Permits = []Permit{{From: at(1150), Until: at(1250), Primary: "b"}, {From: at(1250), Until: at(1350), Primary: "a"}}
+	s.Permits = []Permit{{From: at(1150), Until: at(1250), Primary: "b"}}
 	s.send(workload.Read, "b", seen)
 }
 
-func (s *script) readReplicaAfterLossOf12(seen int64) {
-	s.Lags = []StatedLag{{Host: "c", At: at(s.now), Has: at(s.now + 50)}}
-	s.readAfterLossOf12(11)
-	s.Permits[1].Until = at(1450)
+func (s *script) readReplica(seen int64) {
+	s.Lags = []StatedLag{{Host: "c", At: at(s.now), Has: at(1250)}}
 	s.send(workload.Read, "c", seen).Standby = true
+}
+
+func (s *script) returnToA() {
+	s.now, s.Primaries = s.now+1000, append(s.Primaries, "a")
+	s.commit("a")
 }
 
 func newScript() *script {
@@ -218,30 +221,51 @@ func TestJudge(t *testing.T) {
 		{"stale primary after it", "not linearizable", func(s *script) { failAndRollBack(s); s.send(workload.Read, "a", 11) }},
 
 		{"stale primary", "not linearizable", func(s *script) { s.send(workload.Read, "b", 11) }},
-		{"read between two forced failovers", "", func(s *script) { s.readAfterLossOf12(11) }},
+		{"read between two forced failovers", "", func(s *script) { s.readAfterLossOf12(11); s.returnToA() }},
 		{"the same, before the lab saw the first", "", func(s *script) {
 			s.readAfterLossOf12(11)
 			s.Permits[0].Until = s.Ops[12].End.Add(time.Millisecond)
+			s.returnToA()
 		}},
-		{"the same, older than the loss", "not linearizable", func(s *script) { s.readAfterLossOf12(10) }},
+		{"the same, older than the loss", "not linearizable", func(s *script) { s.readAfterLossOf12(10); s.returnToA() }},
 		{"the same, on a host that the first did not promote", "not linearizable", func(s *script) {
 			s.readAfterLossOf12(11)
-			s.Permits[0].Primary = "a"
+			s.Permits[0].Primary = "c"
+			s.returnToA()
 		}},
 		{"the same, on a host that had the commit", "not linearizable", func(s *script) {
 			s.commit("b")
 			s.readAfterLossOf12(11)
-			s.Permits[1].Until = at(1450)
+			s.Permits[0].Until = at(1350)
+			s.returnToA()
 		}},
-		{"the same, on a replica", "", func(s *script) { s.readReplicaAfterLossOf12(11) }},
-		{"the same, on an older replica", "stated lag", func(s *script) { s.readReplicaAfterLossOf12(10) }},
+		{"the same, on a host whose later commit is kept", "not linearizable", func(s *script) {
+			s.readAfterLossOf12(11)
+			s.commit("b")
+			s.returnToA()
+		}},
+		{"the same, without a second failover", "not linearizable", func(s *script) { s.readAfterLossOf12(11) }},
+		{"the same, on a replica", "", func(s *script) { s.readAfterLossOf12(11); s.readReplica(11); s.returnToA() }},
+		{"the same, on an older replica", "stated lag", func(s *script) {
+			s.readAfterLossOf12(11)
+			s.readReplica(10)
+			s.returnToA()
+		}},
 		{"the same, on a replica, after only one failover", "stated lag", func(s *script) {
-			s.readReplicaAfterLossOf12(11)
-			s.Permits, s.Ops[12].Seen = s.Permits[:1], [2]int64{12, 12}
+			s.readAfterLossOf12(12)
+			s.readReplica(11)
+			s.commit("b")
 		}},
 		{"the same, on a replica, before the first", "stated lag", func(s *script) {
-			s.readReplicaAfterLossOf12(11)
-			s.Ops[12].Host, s.Ops[12].Seen = "a", [2]int64{12, 12}
+			s.readAfterLossOf12(12)
+			s.Ops[12].Host = "a"
+			s.readReplica(11)
+			s.returnToA()
+		}},
+		{"the same, on a replica, after the second", "stated lag", func(s *script) {
+			s.readAfterLossOf12(11)
+			s.returnToA()
+			s.readReplica(11)
 		}},
 		{"aborted read", "not committed", func(s *script) { s.send(workload.Rollback, "a", 12); s.send(workload.Read, "a", 13) }},
 		{"waiting commit is read and vanishes", "not committed", func(s *script) { unansweredRead(s, 0) }},

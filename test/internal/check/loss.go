@@ -89,7 +89,7 @@ func (j *judge) checkStatement(lost []workload.Op) {
 // listCommitsAfter returns the acknowledged commits that follow a lost one, beginning with the first that was kept.
 func (j *judge) listCommitsAfter(lost workload.Op) []workload.Op {
 	for i, kept := range j.ops {
-		if kept.IsAcknowledged() && kept.Start.After(lost.End) && j.final.Has(kept.ID) {
+		if j.isKept(kept) && kept.Start.After(lost.End) {
 			return filterOps(j.ops[i:], func(op workload.Op) bool {
 				return op.IsAcknowledged() && !op.Start.Before(kept.Start)
 			})

@@ -71,31 +71,50 @@ func (j *judge) accessOf(op workload.Op, i int) (access, bool) {
 	}
 }
 
-// followsUndoneLoss reports whether a read may lack a commit to its list i that one forced failover gave up, and that
-// came back when a second one gave up the primary whose data the read shows.
+// undonePromotion is a promotion that could lose commits, after which the pair continued with another host's data.
+type undonePromotion struct {
+	Permit
+	undoneAt time.Time // the end of that host's first commit
+}
+
+// findUndonePromotions judges by the commits that were kept, because the operator who undoes a promotion has no permit.
+func (j *judge) findUndonePromotions() {
+	for _, p := range j.Permits {
+		next := slices.IndexFunc(j.ops, func(op workload.Op) bool { return op.Start.After(p.Until) && j.isKept(op) })
+		if p.Primary != "" && next >= 0 && j.ops[next].Host != p.Primary {
+			j.undone = append(j.undone, undonePromotion{p, j.ops[next].End})
+		}
+	}
+}
+
+func (j *judge) isKept(op workload.Op) bool { return op.IsAcknowledged() && j.final.Has(op.ID) }
+
+// followsUndoneLoss reports whether a read may lack a commit to its list i that the promotion of a primary gave up, and
+// that came back when that promotion was undone.
 func (j *judge) followsUndoneLoss(read workload.Op, i int, primary string) bool {
-	givenUp := slices.ContainsFunc(j.Permits, func(p Permit) bool {
-		return p.covers(read) && p.Primary != "" && p.Primary != primary
+	return slices.ContainsFunc(j.undone, func(p undonePromotion) bool {
+		// Clients can reach the new primary before Until, which is when the lab saw the promotion.
+		isMeanwhile := p.Primary == primary && p.From.Before(read.End) && read.Start.Before(p.undoneAt)
+		return isMeanwhile && slices.ContainsFunc(j.ops, func(w workload.Op) bool {
+			isNextValue := w.Keys[i] == read.Keys[i] && j.final.Has(w.ID) &&
+				j.final.Effects[w.ID].Prior[w.Keys[i]] == read.Seen[i]
+			return isNextValue && j.mayLack(read, w, p.Permit)
+		})
 	})
-	return givenUp && slices.ContainsFunc(j.ops, func(w workload.Op) bool {
-		return w.Keys[i] == read.Keys[i] && w.Host != primary && j.final.Has(w.ID) &&
-			j.final.Effects[w.ID].Prior[w.Keys[i]] == read.Seen[i] &&
-			slices.ContainsFunc(j.Permits, func(p Permit) bool {
-				// Clients can reach the new primary before Until, which is when the lab saw the promotion.
-				return p.Primary == primary && p.From.Before(read.End) &&
-					(p.covers(w) || j.mayBeCanceled(w) && w.Start.Before(p.Until))
-			}) &&
-			// A standby can show the data of that primary only once it has served.
-			(!read.Standby || slices.ContainsFunc(j.ops, func(op workload.Op) bool {
-				return op.Host == primary && !op.Standby && op.Outcome == workload.OK &&
-					op.Start.After(w.End) && op.Start.Before(read.End)
-			})) &&
-			// A commit that was kept shows that this primary had all earlier ones.
-			!slices.ContainsFunc(j.ops, func(c workload.Op) bool {
-				return c.Host == primary && c.IsAcknowledged() && j.final.Has(c.ID) &&
-					c.Start.After(w.End) && c.End.Before(read.Start)
-			})
+}
+
+// mayLack reports whether a read can show the data of the primary that p has promoted, without the commit w.
+func (j *judge) mayLack(read, w workload.Op, p Permit) bool {
+	permitted := p.covers(w) || j.mayBeCanceled(w) && w.Start.Before(p.Until)
+	answers := filterOps(j.ops, func(op workload.Op) bool {
+		return op.Host == p.Primary && !op.Standby && op.Outcome == workload.OK &&
+			op.Start.After(w.End) && op.Start.Before(read.End)
 	})
+	// A standby can show the data of that primary only once it has served.
+	showsPrimary := !read.Standby || len(answers) > 0
+	// A commit that was kept shows that this primary had all earlier ones.
+	hadCommit := slices.ContainsFunc(answers, func(c workload.Op) bool { return j.isKept(c) && c.End.Before(read.Start) })
+	return w.Host != p.Primary && permitted && showsPrimary && !hadCommit
 }
 
 // isRead reports whether a transaction has read its lists without changing them.
@@ -110,7 +129,7 @@ func (j *judge) checkReads(at positions) {
 	var dirty, torn, stale []workload.Op
 	commits := map[int][]workload.Op{} // acknowledged and kept, by list, in the order of their ends
 	for _, op := range j.ops {
-		if op.IsAcknowledged() && j.final.Has(op.ID) {
+		if j.isKept(op) {
 			for _, key := range op.Keys {
 				commits[key] = append(commits[key], op)
 			}

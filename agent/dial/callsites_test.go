@@ -28,6 +28,8 @@ var calls = map[string][]string{
 	"github.com/go-sql-driver/mysql":          {"NewConnector"},
 	"github.com/microsoft/go-mssqldb":         {"NewConnector", "NewConnectorConfig"},
 	"github.com/witnessd/witnessd/agent/dial": {"Context"},
+
+	"github.com/witnessd/witnessd/agent/internal/pgconfig": {"Parse"},
 }
 
 // exemptions lists the functions below agent/ and cmd/witness-agent that open connections without this package.
@@ -47,6 +49,7 @@ var exemptions = map[string]string{
 	"agent/engine/demo.drillClient":                                "plays a client that the fence must cut off",
 	"agent/engine/postgres.dialUnix":                               "a Unix socket",
 	"agent/engine/postgres/internal/instance.Instance.parseConfig": "its callers set DialFunc",
+	"agent/internal/pgconfig":                                      "its callers are checked",
 	"agent/internal/pgbouncer":                                     "is for PgBouncer, which is never fenced",
 	"cmd/witness-agent/internal/agentcmd/cluster.fetchAgentStatus": "is for the agent's HTTP port, which is never fenced",
 	"cmd/witness-agent/internal/agentcmd/container.queryPartner":   "is for the agent's HTTP port, which is never fenced",

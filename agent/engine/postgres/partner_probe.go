@@ -4,7 +4,6 @@ package postgres
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"sync"
@@ -131,7 +130,7 @@ func (e *Engine) tryReplication(ctx context.Context, peer engine.Peer) error {
 		}
 	}
 	// A server that rejects a certificate may reset the connection before its reason has been read.
-	if expired := e.checkClientCertificate(); expired != nil {
+	if expired := e.checkClientCertificate(peer); expired != nil {
 		return fmt.Errorf("%w: %w: %w", engine.ErrLoginRefused, expired, err)
 	}
 	if sqlconn.LoginRefused(err) {
@@ -140,11 +139,11 @@ func (e *Engine) tryReplication(ctx context.Context, peer engine.Peer) error {
 	return err
 }
 
-func (e *Engine) checkClientCertificate() error {
-	name := e.cfg.ReplicationTLS["sslcert"]
-	pair, err := tls.LoadX509KeyPair(name, e.cfg.ReplicationTLS["sslkey"])
-	if err != nil || clock.Now().Before(pair.Leaf.NotAfter) {
-		return nil //nolint:nilerr // There is none, or the connection's own error names the file.
+func (e *Engine) checkClientCertificate(peer engine.Peer) error {
+	cert := e.inst.ClientCertificate(peer.Address)
+	if cert == nil || clock.Now().Before(cert.NotAfter) {
+		return nil // If it cannot be loaded, the connection's own error names the file.
 	}
-	return fmt.Errorf("the client certificate %s expired at %s", name, pair.Leaf.NotAfter.UTC().Format(time.RFC3339))
+	return fmt.Errorf("the client certificate %s expired at %s", e.cfg.ReplicationTLS["sslcert"],
+		cert.NotAfter.UTC().Format(time.RFC3339))
 }

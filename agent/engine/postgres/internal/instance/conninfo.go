@@ -4,6 +4,7 @@ package instance
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 	"maps"
 	"net"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/pgconfig"
 	"github.com/witnessd/witnessd/internal/resolver"
 )
 
@@ -86,17 +88,9 @@ func (in *Instance) DialPartner(
 func (in *Instance) DialPartnerWith(
 	ctx context.Context, address, database string, replication bool, password string,
 ) (*pgconn.PgConn, error) {
-	params, err := in.PartnerParams(address)
+	cfg, err := in.partnerConfig(address, database, password)
 	if err != nil {
 		return nil, err
-	}
-	if password != "" {
-		params["password"] = password
-	}
-	params["dbname"] = database
-	cfg, err := in.parseConfig(params)
-	if err != nil {
-		return nil, fmt.Errorf("connect to the partner's instance: %w", err)
 	}
 	cfg.LookupFunc, cfg.DialFunc = resolver.SkipLookup, dial.Context
 	cfg.RuntimeParams = sqlconn.PortableSessionSettings()
@@ -112,6 +106,32 @@ func (in *Instance) DialPartnerWith(
 			address, in.Cfg.ReplicationUser, err)
 	}
 	return conn, nil
+}
+
+// ClientCertificate returns the certificate with which this host logs in at the partner, or nil. Like a connection, it
+// does not wait for a hung disk.
+func (in *Instance) ClientCertificate(address string) *x509.Certificate {
+	cfg, err := in.partnerConfig(address, in.Cfg.Database, "")
+	if err != nil {
+		return nil
+	}
+	return pgconfig.ClientCertificate(cfg)
+}
+
+func (in *Instance) partnerConfig(address, database, password string) (*pgconn.Config, error) {
+	params, err := in.PartnerParams(address)
+	if err != nil {
+		return nil, err
+	}
+	if password != "" {
+		params["password"] = password
+	}
+	params["dbname"] = database
+	cfg, err := in.parseConfig(params)
+	if err != nil {
+		return nil, fmt.Errorf("connect to the partner's instance: %w", err)
+	}
+	return cfg, nil
 }
 
 // ReplicationRule returns the pg_hba.conf rule that admits another host, which connects the way this one does.

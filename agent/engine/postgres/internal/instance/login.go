@@ -16,6 +16,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/pgconfig"
 )
 
 // DialLocal connects to run r over the socket in postmaster.pid, which may differ from the configured one if the agent
@@ -98,6 +99,21 @@ func (in *Instance) localConfig(
 	cfg.RuntimeParams = settings
 	cfg.RuntimeParams["application_name"] = name
 	return cfg, file, nil
+}
+
+// parseConfig returns connection settings whose DialFunc the caller must set. Parsing reads the password file and
+// certificates, whose disk may hang, so the connections that a failover may wait for fall back to the last result.
+func (in *Instance) parseConfig(params map[string]string) (*pgconn.Config, error) {
+	dsn := sqlconn.DSN(params)
+	parse := func() (*pgconn.Config, error) { return pgconfig.Parse(dsn) }
+	if params["dbname"] != in.Cfg.Database || params["password"] != "" {
+		return parse()
+	}
+	cfg, err := in.configs.Read(dsn, parse)
+	if err != nil {
+		return nil, err
+	}
+	return cfg.Copy(), nil
 }
 
 // connectOtherDatabase connects to another database when the configured one is gone, closed or damaged: nothing that

@@ -11,15 +11,29 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/agent/internal/pgconfig"
 	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // consoleDatabase is the name of PgBouncer's admin database.
 const consoleDatabase = "pgbouncer"
 
-// ParseConsole returns the connection settings of a console, with the password from its password file.
+// configs holds the settings of the configured consoles, by connection string.
+var configs background.Reader[*pgconn.Config]
+
+// ParseConsole returns the connection settings of a console, with the password from its password file. While the disk
+// of that file or of a certificate hangs, it returns the last result, so that paused clients can still be resumed.
 func ParseConsole(console string) (*pgconn.Config, error) {
-	c, err := pgconn.ParseConfig(console)
+	c, err := configs.Read(console, func() (*pgconn.Config, error) { return readConsoleConfig(console) })
+	if err != nil {
+		return nil, err
+	}
+	return c.Copy(), nil
+}
+
+func readConsoleConfig(console string) (*pgconn.Config, error) {
+	c, err := pgconfig.Parse(console)
 	if err != nil {
 		return nil, err
 	}

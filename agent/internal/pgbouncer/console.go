@@ -20,6 +20,8 @@ import (
 const consoleDatabase = "pgbouncer"
 
 // configs holds the settings of the configured consoles, by connection string.
+//
+//nolint:gochecknoglobals // The released functions of package pooler name a console by that string alone.
 var configs background.Reader[*pgconn.Config]
 
 // ParseConsole returns the connection settings of a console, with the password from its password file. While the disk

@@ -42,8 +42,8 @@ func ClientCertificate(cfg *pgconn.Config) *x509.Certificate {
 // fileKey matches the keys of the certificate's files, among keywords and values or in a URL.
 var fileKey = regexp.MustCompile(`(^|[\s?&])(sslcert|sslkey)\s*=`)
 
-// loadCertificate loads the files that conninfo names. pgconn does not export their names, but it returns every key that
-// it does not know as a runtime parameter, so they are parsed under other keys.
+// loadCertificate loads the files that conninfo names. pgconn does not export their names, but it returns every key
+// that it does not know as a runtime parameter, so they are parsed under other keys.
 func loadCertificate(conninfo string) (certificate tls.Certificate, ok bool) {
 	if !fileKey.MatchString(conninfo) {
 		return certificate, false

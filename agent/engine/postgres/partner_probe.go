@@ -130,7 +130,7 @@ func (e *Engine) tryReplication(ctx context.Context, peer engine.Peer) error {
 		}
 	}
 	// A server that rejects a certificate may reset the connection before its reason has been read.
-	if expired := e.checkClientCertificate(peer); expired != nil {
+	if expired := e.checkClientCertificate(ctx, peer); expired != nil {
 		return fmt.Errorf("%w: %w: %w", engine.ErrLoginRefused, expired, err)
 	}
 	if sqlconn.LoginRefused(err) {
@@ -139,8 +139,8 @@ func (e *Engine) tryReplication(ctx context.Context, peer engine.Peer) error {
 	return err
 }
 
-func (e *Engine) checkClientCertificate(peer engine.Peer) error {
-	cert := e.inst.ClientCertificate(peer.Address)
+func (e *Engine) checkClientCertificate(ctx context.Context, peer engine.Peer) error {
+	cert := e.inst.ClientCertificate(ctx, peer.Address)
 	if cert == nil || clock.Now().Before(cert.NotAfter) {
 		return nil // If it cannot be loaded, the connection's own error names the file.
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/pgconfig"
 	"github.com/witnessd/witnessd/internal/resolver"
 )
@@ -22,26 +21,19 @@ const consoleDatabase = "pgbouncer"
 // configs holds the settings of the configured consoles, by connection string.
 //
 //nolint:gochecknoglobals // The released functions of package pooler name a console by that string alone.
-var configs background.Reader[*pgconn.Config]
+var configs pgconfig.Cache
 
 // ParseConsole returns the connection settings of a console, with the password from its password file. While the disk
-// of that file or of a certificate hangs, it returns the last result, so that paused clients can still be resumed.
+// of that file or of a certificate fails, it returns the last result, so that paused clients can still be resumed.
 func ParseConsole(console string) (*pgconn.Config, error) {
-	c, err := configs.Read(console, func() (*pgconn.Config, error) { return readConsoleConfig(console) })
-	if err != nil {
-		return nil, err
-	}
-	return c.Copy(), nil
-}
-
-func readConsoleConfig(console string) (*pgconn.Config, error) {
-	c, err := pgconfig.Parse(console)
+	ctx := context.Background() // The first call validates the configuration.
+	c, err := configs.Parse(ctx, console)
 	if err != nil {
 		return nil, err
 	}
 	c.Database = consoleDatabase
 	if c.Password == "" { // The parser has searched the password file for the string's own database.
-		if named, err := pgconn.ParseConfig(withConsoleDatabase(console)); err == nil {
+		if named, err := configs.Parse(ctx, withConsoleDatabase(console)); err == nil {
 			c.Password = named.Password
 		}
 	}

@@ -1,5 +1,5 @@
-// Package pgconfig parses libpq connection strings into settings with which a connection reads no file. A caller that
-// keeps the last result can then connect while the disk of its password file or certificates hangs.
+// Package pgconfig parses libpq connection strings into settings with which a connection reads no file. With a [Cache],
+// a caller can then connect while the disk of its password file or certificates hangs or fails.
 //
 // That does not hold for a client certificate whose key is encrypted, or that only the environment, a service file or
 // the home directory provides.
@@ -10,6 +10,7 @@ import (
 	"crypto/x509"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
@@ -39,21 +40,33 @@ func ClientCertificate(cfg *pgconn.Config) *x509.Certificate {
 	return nil
 }
 
-// fileKey matches the keys of the certificate's files, among keywords and values or in a URL.
-var fileKey = regexp.MustCompile(`(^|[\s?&])(sslcert|sslkey)\s*=`)
-
-// loadCertificate loads the files that conninfo names. pgconn does not export their names, but it returns every key
-// that it does not know as a runtime parameter, so they are parsed under other keys.
+// loadCertificate loads the files that conninfo names.
 func loadCertificate(conninfo string) (certificate tls.Certificate, ok bool) {
-	if !fileKey.MatchString(conninfo) {
+	if !strings.Contains(conninfo, "sslcert") {
 		return certificate, false
 	}
+	files := findFiles(conninfo)
+	certificate, err := tls.LoadX509KeyPair(files["sslcert"], files["sslkey"])
+	return certificate, err == nil
+}
+
+// fileKey matches the keys of files, among keywords and values or in a URL.
+var fileKey = regexp.MustCompile(`(^|[\s?&])(sslcert|sslkey|passfile)\s*=`)
+
+// findFiles returns the files that conninfo names, by key. pgconn does not export their names, but it returns every key
+// that it does not know as a runtime parameter, so they are parsed under other keys.
+func findFiles(conninfo string) map[string]string {
 	renamed, err := pgconn.ParseConfig(fileKey.ReplaceAllString(conninfo, "${1}file_$2="))
 	if err != nil {
-		return certificate, false
+		return nil
 	}
-	certificate, err = tls.LoadX509KeyPair(renamed.RuntimeParams["file_sslcert"], renamed.RuntimeParams["file_sslkey"])
-	return certificate, err == nil
+	files := map[string]string{}
+	for key, name := range renamed.RuntimeParams {
+		if key, ok := strings.CutPrefix(key, "file_"); ok {
+			files[key] = name
+		}
+	}
+	return files
 }
 
 func listTLSConfigs(cfg *pgconn.Config) []*tls.Config {

@@ -3,6 +3,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"fmt"
@@ -88,10 +89,11 @@ func (in *Instance) DialPartner(
 func (in *Instance) DialPartnerWith(
 	ctx context.Context, address, database string, replication bool, password string,
 ) (*pgconn.PgConn, error) {
-	cfg, err := in.partnerConfig(address, database, password)
+	cfg, err := in.partnerConfig(ctx, address, database)
 	if err != nil {
 		return nil, err
 	}
+	cfg.Password = cmp.Or(password, cfg.Password)
 	cfg.LookupFunc, cfg.DialFunc = resolver.SkipLookup, dial.Context
 	cfg.RuntimeParams = sqlconn.PortableSessionSettings()
 	cfg.RuntimeParams["application_name"] = sqlconn.AgentName
@@ -110,24 +112,21 @@ func (in *Instance) DialPartnerWith(
 
 // ClientCertificate returns the certificate with which this host logs in at the partner, or nil. Like a connection, it
 // does not wait for a hung disk.
-func (in *Instance) ClientCertificate(address string) *x509.Certificate {
-	cfg, err := in.partnerConfig(address, in.Cfg.Database, "")
+func (in *Instance) ClientCertificate(ctx context.Context, address string) *x509.Certificate {
+	cfg, err := in.partnerConfig(ctx, address, in.Cfg.Database)
 	if err != nil {
 		return nil
 	}
 	return pgconfig.ClientCertificate(cfg)
 }
 
-func (in *Instance) partnerConfig(address, database, password string) (*pgconn.Config, error) {
+func (in *Instance) partnerConfig(ctx context.Context, address, database string) (*pgconn.Config, error) {
 	params, err := in.PartnerParams(address)
 	if err != nil {
 		return nil, err
 	}
-	if password != "" {
-		params["password"] = password
-	}
 	params["dbname"] = database
-	cfg, err := in.parseConfig(params)
+	cfg, err := in.parseConfig(ctx, params)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the partner's instance: %w", err)
 	}

@@ -15,14 +15,13 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/agent/internal/pgconfig"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 )
 
@@ -35,7 +34,8 @@ type Instance struct {
 	// HBALock is held while the agent rewrites pg_hba.conf.
 	HBALock sync.Mutex
 
-	configs background.Reader[*pgconn.Config] // by connection string; see parseConfig
+	configs  pgconfig.Cache  // see parseConfig
+	passfile background.Lane // for what a login reads and writes in the replication password file
 
 	lockedLogin atomic.Pointer[string] // the process ID of a login that waits; see connectUnlessLocked
 

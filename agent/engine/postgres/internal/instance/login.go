@@ -34,7 +34,7 @@ func (in *Instance) DialLocal(
 func (in *Instance) DialLocalWith(
 	ctx context.Context, r *postmaster.Run, name string, settings map[string]string,
 ) (*pgconn.PgConn, error) {
-	cfg, file, err := in.localConfig(r, name, settings)
+	cfg, file, err := in.localConfig(ctx, r, name, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (in *Instance) DialLocalWith(
 func (in *Instance) DialDatabase(
 	ctx context.Context, r *postmaster.Run, database string, settings map[string]string,
 ) (*pgconn.PgConn, error) {
-	cfg, _, err := in.localConfig(r, sqlconn.AgentName, settings)
+	cfg, _, err := in.localConfig(ctx, r, sqlconn.AgentName, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (in *Instance) DialDatabase(
 
 // localConfig returns the parameters of a connection to run r, and the postmaster.pid that they come from.
 func (in *Instance) localConfig(
-	r *postmaster.Run, name string, settings map[string]string,
+	ctx context.Context, r *postmaster.Run, name string, settings map[string]string,
 ) (*pgconn.Config, postmaster.PidFileContents, error) {
 	file, err := postmaster.ReadPidFile(in.Cfg.DataDir)
 	if err != nil {
@@ -86,7 +86,7 @@ func (in *Instance) localConfig(
 	if file.SocketDir == "" {
 		return nil, file, sqlconn.ErrNotReady
 	}
-	cfg, err := in.parseConfig(map[string]string{
+	cfg, err := in.parseConfig(ctx, map[string]string{
 		"host": file.SocketDir, "port": strconv.Itoa(int(file.Port)), "user": in.Cfg.Superuser,
 		"dbname": in.Cfg.Database, "sslmode": "disable",
 		// Use the password that psql would find as the instance's owner.
@@ -103,17 +103,11 @@ func (in *Instance) localConfig(
 
 // parseConfig returns connection settings whose DialFunc the caller must set. Parsing reads the password file and
 // certificates, whose disk may hang, so the connections that a failover may wait for fall back to the last result.
-func (in *Instance) parseConfig(params map[string]string) (*pgconn.Config, error) {
-	dsn := sqlconn.DSN(params)
-	parse := func() (*pgconn.Config, error) { return pgconfig.Parse(dsn) }
-	if params["dbname"] != in.Cfg.Database || params["password"] != "" {
-		return parse()
+func (in *Instance) parseConfig(ctx context.Context, params map[string]string) (*pgconn.Config, error) {
+	if params["dbname"] != in.Cfg.Database {
+		return pgconfig.Parse(sqlconn.DSN(params))
 	}
-	cfg, err := in.configs.Read(dsn, parse)
-	if err != nil {
-		return nil, err
-	}
-	return cfg.Copy(), nil
+	return in.configs.Parse(ctx, sqlconn.DSN(params))
 }
 
 // connectOtherDatabase connects to another database when the configured one is gone, closed or damaged: nothing that

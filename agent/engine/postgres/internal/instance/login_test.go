@@ -3,6 +3,7 @@
 package instance
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -17,7 +18,8 @@ func TestHungPasswordFileDelaysNoConnection(t *testing.T) {
 	in.Cfg.Database = "postgres"
 	want := func(password string) {
 		t.Helper()
-		cfg, err := in.parseConfig(map[string]string{"host": "/run", "dbname": "postgres", "user": "u", "passfile": file})
+		cfg, err := in.parseConfig(t.Context(),
+			map[string]string{"host": "/run", "dbname": "postgres", "user": "u", "passfile": file})
 		if err != nil || cfg.Password != password {
 			t.Errorf("got %+v, %v; want the password %q", cfg, err, password)
 		}
@@ -37,4 +39,30 @@ func TestHungPasswordFileDelaysNoConnection(t *testing.T) {
 	defer release()
 	defer time.AfterFunc(10*time.Second, release).Stop() // a read that waits then finds no password
 	want("first")
+}
+
+// A promotion cancels the mirror's attempt to follow, and waits for it to end.
+func TestRetryOfARefusedLoginEndsWithItsContext(t *testing.T) {
+	in, file := &Instance{}, filepath.Join(t.TempDir(), "pass")
+	in.Cfg.ReplicationPassfile = file
+	if err := syscall.Mkfifo(file, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() {
+		// The file opens once the retry reads it. Only a retry that waits for the read sees it end.
+		writer, err := os.OpenFile(file, os.O_WRONLY, 0)
+		if cancel(); err == nil {
+			select {
+			case <-t.Context().Done():
+			case <-time.After(10 * time.Second):
+			}
+			_ = writer.Close()
+		}
+	}()
+	_, err := in.dialWithVerified(ctx, "db1:5432", "", true, errors.New("refused"))
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v; want the context's error", err)
+	}
 }

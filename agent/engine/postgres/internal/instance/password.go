@@ -69,7 +69,10 @@ func (in *Instance) AnyPassword() string {
 func (in *Instance) dialWithVerified(
 	ctx context.Context, address, database string, replication bool, refused error,
 ) (*pgconn.PgConn, error) {
-	password := in.verifiedPassword()
+	var password string
+	if err := in.passfile.Do(ctx, func() error { password = in.verifiedPassword(); return nil }); err != nil {
+		return nil, fmt.Errorf("%w; read %s: %w", refused, in.Cfg.ReplicationPassfile, err)
+	}
 	if password == "" {
 		return nil, refused
 	}
@@ -77,7 +80,7 @@ func (in *Instance) dialWithVerified(
 	if err != nil {
 		return nil, err
 	}
-	if err := in.KeepPassword(address, password); err != nil {
+	if err := in.passfile.Do(ctx, func() error { return in.KeepPassword(address, password) }); err != nil {
 		sqlconn.CloseConn(ctx, conn)
 		return nil, errors.Join(refused, err)
 	}
@@ -115,7 +118,7 @@ func (in *Instance) DialWithTheirs(ctx context.Context, peer engine.Peer, refuse
 		return nil, fmt.Errorf("%w; the password in the replication_passfile of %s failed too, so correct it there",
 			err, peer.Host)
 	}
-	if err := in.KeepPassword(peer.Address, password); err != nil {
+	if err := in.passfile.Do(ctx, func() error { return in.KeepPassword(peer.Address, password) }); err != nil {
 		sqlconn.CloseConn(ctx, conn)
 		return nil, err
 	}

@@ -106,13 +106,16 @@ func (in *Instance) OpenRemote(address, user, password string) (*sqlconn.Session
 	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = user, password, "tcp", address
 	cfg.DialFunc = dial.Context
 	cfg.Timeout = PartnerTimeout
-	config, err := in.tlsConfigs.Read(address, func() (*tls.Config, error) {
+	// All addresses share one result, so that the first connection to a new partner does not wait for a hung disk.
+	config, err := in.tlsConfig.Read("", func() (*tls.Config, error) {
 		return conf.ClientTLS(in.cfg.ReplicationTLS, address)
 	})
 	if err != nil {
 		return nil, err
 	}
-	cfg.TLS = config.Clone()
+	if cfg.TLS = config.Clone(); cfg.TLS != nil {
+		cfg.TLS.ServerName, _, _ = net.SplitHostPort(address) // Validated with the configuration.
+	}
 	return sqlconn.Open(cfg)
 }
 

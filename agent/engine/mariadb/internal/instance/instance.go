@@ -24,8 +24,8 @@ type Instance struct {
 	logFile   atomic.Value                    // string; see LogFile
 	hasLogKey bool                            // log_file is set
 
-	passwords  background.Reader[string]      // by file
-	tlsConfigs background.Reader[*tls.Config] // by address
+	passwords background.Reader[string] // by file
+	tlsConfig background.Reader[*tls.Config]
 
 	gateMu  sync.Mutex // held while the restart gate changes
 	metaMu  sync.Mutex // held while the metadata file changes

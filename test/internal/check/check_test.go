@@ -244,6 +244,21 @@ func TestJudge(t *testing.T) {
 			s.commit("b")
 			s.returnToA()
 		}},
+		{"the same, with that commit before the lab saw the promotion", "not linearizable", func(s *script) {
+			s.readAfterLossOf12(11)
+			s.Permits[0].Until = s.commit("b").End.Add(time.Millisecond)
+			s.returnToA()
+		}},
+		{"the same, on a host whose unanswered commit is kept", "not linearizable", func(s *script) {
+			s.commit("b").Outcome = workload.Unknown
+			s.readAfterLossOf12(11)
+			s.returnToA()
+		}},
+		{"the same, on a host that has shown the commit", "not linearizable", func(s *script) {
+			s.readAfterLossOf12(12)
+			s.send(workload.Read, "b", 11)
+			s.returnToA()
+		}},
 		{"the same, without a second failover", "not linearizable", func(s *script) { s.readAfterLossOf12(11) }},
 		{"the same, on a replica", "", func(s *script) { s.readAfterLossOf12(11); s.readReplica(11); s.returnToA() }},
 		{"the same, on an older replica", "stated lag", func(s *script) {

@@ -98,23 +98,30 @@ func (j *judge) followsUndoneLoss(read workload.Op, i int, primary string) bool 
 		return isMeanwhile && slices.ContainsFunc(j.ops, func(w workload.Op) bool {
 			isNextValue := w.Keys[i] == read.Keys[i] && j.final.Has(w.ID) &&
 				j.final.Effects[w.ID].Prior[w.Keys[i]] == read.Seen[i]
-			return isNextValue && j.mayLack(read, w, p.Permit)
+			return isNextValue && j.mayLack(read, w, i, p)
 		})
 	})
 }
 
-// mayLack reports whether a read can show the data of the primary that p has promoted, without the commit w.
-func (j *judge) mayLack(read, w workload.Op, p Permit) bool {
+// mayLack reports whether a read can show the data of the primary that p has promoted, without the commit w to its
+// list i.
+func (j *judge) mayLack(read, w workload.Op, i int, p undonePromotion) bool {
 	permitted := p.covers(w) || j.mayBeCanceled(w) && w.Start.Before(p.Until)
-	answers := filterOps(j.ops, func(op workload.Op) bool {
-		return op.Host == p.Primary && !op.Standby && op.Outcome == workload.OK &&
-			op.Start.After(w.End) && op.Start.Before(read.End)
+	if w.Host == p.Primary || !permitted {
+		return false
+	}
+	later := filterOps(j.ops, func(op workload.Op) bool {
+		return op.Host == p.Primary && !op.Standby && op.Start.After(w.End) && op.Start.Before(p.undoneAt)
 	})
 	// A standby can show the data of that primary only once it has served.
-	showsPrimary := !read.Standby || len(answers) > 0
-	// A commit that was kept shows that this primary had all earlier ones.
-	hadCommit := slices.ContainsFunc(answers, func(c workload.Op) bool { return j.isKept(c) && c.End.Before(read.Start) })
-	return w.Host != p.Primary && permitted && showsPrimary && !hadCommit
+	showsPrimary := !read.Standby || slices.ContainsFunc(later, func(op workload.Op) bool {
+		return op.Outcome == workload.OK && op.Start.Before(read.End)
+	})
+	// The primary had w if it has shown it, or if a commit of its own was kept.
+	hadCommit := slices.ContainsFunc(later, func(op workload.Op) bool {
+		return j.final.Has(op.ID) || isRead(op) && op.Seen[i] == w.ID && op.End.Before(read.Start)
+	})
+	return showsPrimary && !hadCommit
 }
 
 // isRead reports whether a transaction has read its lists without changing them.

@@ -15,6 +15,9 @@ type Lane struct {
 // Do returns the result of work, or an error as soon as ctx ends. Work that has started then continues, so the caller
 // may read what work writes only if Do returns nil.
 func (l *Lane) Do(ctx context.Context, work func() error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	l.once.Do(func() { l.busy = make(chan struct{}, 1) })
 	select {
 	case l.busy <- struct{}{}:

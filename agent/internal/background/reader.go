@@ -3,9 +3,9 @@ package background
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -13,24 +13,32 @@ import (
 const readTimeout = 50 * time.Millisecond
 
 // Reader reads files that a connection needs, such as passwords and certificates. They are often on another disk than
-// the database, or in a home directory on NFS, and a failover must not depend on that.
+// the database, or in a home directory on NFS, and a failover must not wait for that.
 type Reader[T any] struct {
 	sources sync.Map // *source[T] by key
 }
 
 type source[T any] struct {
 	lane Lane
-	last atomic.Pointer[T] // the result of the last successful read
+	last atomic.Pointer[readResult[T]]
 }
 
-// Read is ReadContext without a limit on the first read.
+// readResult is a value that was read, and the fault of the disk that has prevented reading it again, if any.
+type readResult[T any] struct {
+	value T
+	fault error
+}
+
+// Read is ReadContext for a caller that cannot give up.
 func (r *Reader[T]) Read(key string, read func() (T, error)) (T, error) {
-	return r.ReadContext(context.Background(), key, read)
+	return r.ReadContext(context.Background(), key, read) //nolint:forbidigo // Nothing can stop a read anyway.
 }
 
-// ReadContext returns the result of read or, if the disk is slow or faulty, the last successful result for the same
-// key. Without one, it waits until ctx ends. Results are shared and kept forever: the caller must not modify them, and
-// must use few keys.
+// ReadContext returns the result of read or, if that is slow, the previous result for the same key. With an error for
+// which IsDiskFault is true, it also returns the previous value. Any other error discards that value, and without one
+// the read is awaited until ctx ends: a file that was missing may exist by now.
+//
+// Results are shared and kept forever: the caller must not modify them, and must use few keys.
 func (r *Reader[T]) ReadContext(ctx context.Context, key string, read func() (T, error)) (T, error) {
 	s := r.source(key)
 	if s.last.Load() != nil {
@@ -38,24 +46,35 @@ func (r *Reader[T]) ReadContext(ctx context.Context, key string, read func() (T,
 		ctx, cancel = context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 	}
+	var result readResult[T]
 	err := s.lane.Do(ctx, func() error {
 		value, err := read()
-		if err == nil {
-			s.last.Store(&value)
+		switch last := s.last.Load(); {
+		case err == nil:
+			result.value = value
+		case IsDiskFault(err) && last != nil:
+			result = readResult[T]{last.value, err}
+		default:
+			s.last.Store(nil)
+			return err
 		}
-		return err
+		s.last.Store(&result)
+		return nil
 	})
-	if last := s.last.Load(); last != nil && (err == nil || ctx.Err() != nil || IsDiskFault(err)) {
-		return *last, nil
+	if err == nil {
+		return result.value, result.fault
+	}
+	if last := s.last.Load(); last != nil {
+		return last.value, last.fault
 	}
 	var none T
 	return none, err
 }
 
-// Last returns the last successful result for a key, or the zero value.
+// Last returns the previous value for a key, or the zero value.
 func (r *Reader[T]) Last(key string) (value T) {
 	if last := r.source(key).last.Load(); last != nil {
-		value = *last
+		value = last.value
 	}
 	return value
 }
@@ -63,7 +82,7 @@ func (r *Reader[T]) Last(key string) (value T) {
 // Set records what the caller has just written. No later Read returns an older value, however slow the disk is.
 func (r *Reader[T]) Set(key string, value T) {
 	s := new(source[T]) // a read in progress keeps the former source
-	s.last.Store(&value)
+	s.last.Store(&readResult[T]{value: value})
 	r.sources.Store(key, s)
 }
 
@@ -73,9 +92,9 @@ func (r *Reader[T]) source(key string) *source[T] {
 	return s
 }
 
-// IsDiskFault reports whether a read failed without learning anything about the file. A missing or forbidden file is an
-// answer, which the user must hear of.
+// IsDiskFault reports whether a disk, an NFS server or a FUSE daemon has failed a read, which says nothing about the
+// file.
 func IsDiskFault(err error) bool {
-	_, isRead := errors.AsType[*fs.PathError](err)
-	return isRead && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission)
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return errno == syscall.EIO || errno == syscall.ESTALE || errno == syscall.ETIMEDOUT || errno == syscall.ENOTCONN
 }

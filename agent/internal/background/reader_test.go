@@ -34,8 +34,10 @@ func TestReaderOutlastsAHungDisk(t *testing.T) {
 		want("not even tried", 0, "changed", readTimeout)
 		time.Sleep(time.Hour)
 		want("", 0, "", 0)
-		want("hung after an error", time.Minute, "hung", readTimeout)
-		time.Sleep(time.Minute)
+		want("created", time.Second, "created", time.Second)
+		want("", time.Second, "created", readTimeout)
+		time.Sleep(time.Second)
+		want("", time.Second, "", time.Second)
 		want("created", 0, "created", 0)
 		want("overtaken", time.Minute, "created", readTimeout)
 		r.Set("password", "written")
@@ -45,27 +47,32 @@ func TestReaderOutlastsAHungDisk(t *testing.T) {
 	})
 }
 
-func TestReaderBridgesOnlyFaultsOfTheDisk(t *testing.T) {
+func TestReaderKeepsAValueOnlyThroughFaultsOfTheDisk(t *testing.T) {
 	for _, c := range []struct {
-		err       error
-		isBridged bool
+		err  error
+		want string
+		wait time.Duration // for the next read, which hangs
 	}{
-		{&fs.PathError{Op: "read", Err: syscall.EIO}, true},
-		{fmt.Errorf("load the key: %w", &fs.PathError{Op: "open", Err: syscall.ESTALE}), true},
-		{&fs.PathError{Op: "open", Err: fs.ErrNotExist}, false},
-		{&fs.PathError{Op: "open", Err: fs.ErrPermission}, false},
-		{errors.New("the first line is empty"), false},
+		{&fs.PathError{Op: "read", Err: syscall.EIO}, "last", readTimeout},
+		{fmt.Errorf("load the key: %w", &fs.PathError{Op: "open", Err: syscall.ESTALE}), "last", readTimeout},
+		{&fs.PathError{Op: "open", Err: syscall.ENOENT}, "", time.Hour},
+		{&fs.PathError{Op: "read", Err: syscall.EISDIR}, "", time.Hour},
+		{errors.New("the first line is empty"), "", time.Hour},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var r Reader[string]
-			fail := func() (string, error) { return "", c.err }
-			if _, err := r.Read("password", fail); !errors.Is(err, c.err) {
-				t.Errorf("the first read returned %v; want %v", err, c.err)
-			}
 			r.Set("password", "last")
-			if got, err := r.Read("password", fail); (got == "last") != c.isBridged || (err == nil) != c.isBridged {
-				t.Errorf("after %v: got %q, %v; want the last value: %v", c.err, got, err, c.isBridged)
+			began := time.Now()
+			for _, delay := range []time.Duration{0, time.Hour} {
+				got, err := r.Read("password", func() (string, error) { time.Sleep(delay); return "", c.err })
+				if got != c.want || !errors.Is(err, c.err) {
+					t.Errorf("got %q, %v; want %q, %v", got, err, c.want, c.err)
+				}
 			}
+			if time.Since(began) != c.wait {
+				t.Errorf("after %v: waited %v; want %v", c.err, time.Since(began), c.wait)
+			}
+			time.Sleep(time.Hour)
 		})
 	}
 }

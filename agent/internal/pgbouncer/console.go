@@ -2,6 +2,7 @@
 package pgbouncer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,16 +27,18 @@ var configs pgconfig.Cache
 // ParseConsole returns the connection settings of a console, with the password from its password file. While the disk
 // of that file or of a certificate fails, it returns the last result, so that paused clients can still be resumed.
 func ParseConsole(console string) (*pgconn.Config, error) {
-	ctx := context.Background() // The first call validates the configuration.
-	c, err := configs.Parse(ctx, console)
+	return parseConsole(context.Background(), console) //nolint:forbidigo // Released functions have no context.
+}
+
+func parseConsole(ctx context.Context, console string) (*pgconn.Config, error) {
+	c, err := configs.ParseOrLast(ctx, console)
 	if err != nil {
 		return nil, err
 	}
 	c.Database = consoleDatabase
-	if c.Password == "" { // The parser has searched the password file for the string's own database.
-		if named, err := configs.Parse(ctx, withConsoleDatabase(console)); err == nil {
-			c.Password = named.Password
-		}
+	// The parser has searched the password file only for the string's own database.
+	if named, err := configs.ParseOrLast(ctx, withConsoleDatabase(console)); err == nil {
+		c.Password = cmp.Or(c.Password, named.Password)
 	}
 	return c, nil
 }
@@ -57,7 +60,7 @@ func IsURL(console string) bool {
 
 // Exec runs a command on a connection of its own, which is aborted when ctx ends.
 func Exec(ctx context.Context, console, command string) ([]*pgconn.Result, error) {
-	config, err := ParseConsole(console)
+	config, err := parseConsole(ctx, console)
 	if err != nil {
 		return nil, err
 	}

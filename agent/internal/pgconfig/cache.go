@@ -11,32 +11,45 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/background"
 )
 
-// Cache keeps the settings of a few connection strings. The zero value is ready to use.
+// Cache keeps the settings of a few connection strings, and returns copies. The zero value is ready to use.
 type Cache struct {
 	configs background.Reader[*pgconn.Config] // by connection string
 }
 
-// Parse is [Parse], but while the disk of a password file or certificate hangs or fails, it returns the last result.
-// The caller may modify it.
+// Parse is [Parse], but while the disk of a password file or certificate hangs, it returns the last result.
 func (c *Cache) Parse(ctx context.Context, conninfo string) (*pgconn.Config, error) {
-	cfg, err := c.configs.ReadContext(ctx, conninfo, func() (*pgconn.Config, error) {
-		cfg, err := Parse(conninfo)
-		// pgconn takes a password file that it cannot read for an empty one.
-		last := c.configs.Last(conninfo)
-		if err == nil && cfg.Password == "" && last != nil && last.Password != "" && isPassfileFaulty(conninfo) {
-			cfg.Password = last.Password
-		}
-		return cfg, err
-	})
+	cfg, err := c.read(ctx, conninfo)
 	if err != nil {
 		return nil, err
 	}
 	return cfg.Copy(), nil
 }
 
-func isPassfileFaulty(conninfo string) bool {
+// ParseOrLast also returns the last result while that disk fails. It is for connections that a failover needs, not for
+// those that show whether another program, which reads the same files, could connect.
+func (c *Cache) ParseOrLast(ctx context.Context, conninfo string) (*pgconn.Config, error) {
+	cfg, err := c.read(ctx, conninfo)
+	if cfg == nil {
+		return nil, err
+	}
+	return cfg.Copy(), nil
+}
+
+func (c *Cache) read(ctx context.Context, conninfo string) (*pgconn.Config, error) {
+	return c.configs.ReadContext(ctx, conninfo, func() (*pgconn.Config, error) {
+		cfg, err := Parse(conninfo)
+		if last := c.configs.Last(conninfo); err != nil || cfg.Password != "" || last == nil || last.Password == "" {
+			return cfg, err
+		}
+		// The password is gone, or so it seems: pgconn takes a file that it cannot read for an empty one.
+		if _, err := os.ReadFile(findPassfile(conninfo)); background.IsDiskFault(err) {
+			return nil, err
+		}
+		return Parse(conninfo) // The disk may have recovered meanwhile.
+	})
+}
+
+func findPassfile(conninfo string) string {
 	home, _ := os.UserHomeDir() // Without one, pgconn has no default file.
-	name := cmp.Or(findFiles(conninfo)["passfile"], os.Getenv("PGPASSFILE"), filepath.Join(home, ".pgpass"))
-	_, err := os.ReadFile(name)
-	return background.IsDiskFault(err)
+	return cmp.Or(findFiles(conninfo)["passfile"], os.Getenv("PGPASSFILE"), filepath.Join(home, ".pgpass"))
 }

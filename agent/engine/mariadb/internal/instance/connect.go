@@ -48,14 +48,14 @@ func (in *Instance) openLocal(connected func(net.Conn)) (s *sqlconn.Session, err
 		return conn, nil
 	}
 	if in.cfg.PasswordFile != "" {
-		password, err := in.readPassword(in.cfg.PasswordFile)
+		password, err := in.localPassword()
 		if err != nil {
 			return nil, fmt.Errorf("password_file: %w", err)
 		}
 		cfg.Passwd = password
 		// The password may have been changed by the time that a session reconnects.
 		if err := cfg.Apply(mysql.BeforeConnect(func(_ context.Context, next *mysql.Config) error {
-			if password, err := in.readPassword(in.cfg.PasswordFile); err == nil {
+			if password, err := in.localPassword(); err == nil {
 				next.Passwd = password
 			}
 			return nil
@@ -108,7 +108,7 @@ func (in *Instance) OpenRemote(address, user, password string) (*sqlconn.Session
 	cfg.Timeout = PartnerTimeout
 	// All addresses share one result, so that the first connection to a new partner does not wait for a hung disk.
 	config, err := in.tlsConfig.Read("", func() (*tls.Config, error) {
-		return conf.ClientTLS(in.cfg.ReplicationTLS, address)
+		return conf.ClientTLS(in.cfg.ReplicationTLS, "")
 	})
 	if err != nil {
 		return nil, err

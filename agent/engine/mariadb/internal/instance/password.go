@@ -61,6 +61,15 @@ func (in *Instance) savePassword(password string) error {
 	return nil
 }
 
+// localPassword returns the password for the local server. A promotion needs it, so it outlasts a failing disk.
+func (in *Instance) localPassword() (string, error) {
+	password, err := in.readPassword(in.cfg.PasswordFile)
+	if password != "" {
+		return password, nil
+	}
+	return "", err
+}
+
 // readPassword returns the password in a file, or the one that was read last while the file's disk hangs.
 func (in *Instance) readPassword(name string) (string, error) {
 	return in.passwords.Read(name, func() (string, error) { return firstLine(name) })

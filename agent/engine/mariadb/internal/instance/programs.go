@@ -70,7 +70,7 @@ func (in *Instance) ClientCommand(ctx context.Context, name string, args ...stri
 		cmd.SysProcAttr.Credential = nil // unix_socket authentication checks the OS user.
 	}
 	if in.cfg.PasswordFile != "" {
-		password, err := in.readPassword(in.cfg.PasswordFile)
+		password, err := in.localPassword()
 		if err != nil {
 			return nil, fmt.Errorf("password_file: %w", err)
 		}

@@ -126,7 +126,12 @@ func (in *Instance) partnerConfig(ctx context.Context, address, database string)
 		return nil, err
 	}
 	params["dbname"] = database
-	cfg, err := in.parseConfig(ctx, params)
+	var cfg *pgconn.Config
+	if database == in.Cfg.Database {
+		cfg, err = in.configs.Parse(ctx, sqlconn.DSN(params))
+	} else { // No failover waits for such a connection, and the databases may be many.
+		cfg, err = pgconfig.Parse(sqlconn.DSN(params))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("connect to the partner's instance: %w", err)
 	}

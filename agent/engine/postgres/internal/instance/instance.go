@@ -34,7 +34,7 @@ type Instance struct {
 	// HBALock is held while the agent rewrites pg_hba.conf.
 	HBALock sync.Mutex
 
-	configs  pgconfig.Cache  // see parseConfig
+	configs  pgconfig.Cache  // of the connections that a failover may wait for
 	passfile background.Lane // for what a login reads and writes in the replication password file
 
 	lockedLogin atomic.Pointer[string] // the process ID of a login that waits; see connectUnlessLocked

@@ -16,7 +16,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/pgconfig"
 )
 
 // DialLocal connects to run r over the socket in postmaster.pid, which may differ from the configured one if the agent
@@ -86,12 +85,12 @@ func (in *Instance) localConfig(
 	if file.SocketDir == "" {
 		return nil, file, sqlconn.ErrNotReady
 	}
-	cfg, err := in.parseConfig(ctx, map[string]string{
+	cfg, err := in.configs.ParseOrLast(ctx, sqlconn.DSN(map[string]string{
 		"host": file.SocketDir, "port": strconv.Itoa(int(file.Port)), "user": in.Cfg.Superuser,
 		"dbname": in.Cfg.Database, "sslmode": "disable",
 		// Use the password that psql would find as the instance's owner.
 		"passfile": filepath.Join(in.User.Home, ".pgpass"),
-	})
+	}))
 	if err != nil {
 		return nil, file, fmt.Errorf("connect to the server: %w", err)
 	}
@@ -99,15 +98,6 @@ func (in *Instance) localConfig(
 	cfg.RuntimeParams = settings
 	cfg.RuntimeParams["application_name"] = name
 	return cfg, file, nil
-}
-
-// parseConfig returns connection settings whose DialFunc the caller must set. Parsing reads the password file and
-// certificates, whose disk may hang, so the connections that a failover may wait for fall back to the last result.
-func (in *Instance) parseConfig(ctx context.Context, params map[string]string) (*pgconn.Config, error) {
-	if params["dbname"] != in.Cfg.Database {
-		return pgconfig.Parse(sqlconn.DSN(params))
-	}
-	return in.configs.Parse(ctx, sqlconn.DSN(params))
 }
 
 // connectOtherDatabase connects to another database when the configured one is gone, closed or damaged: nothing that

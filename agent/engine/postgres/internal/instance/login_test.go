@@ -15,11 +15,10 @@ import (
 // A FIFO stands for a home directory whose NFS server has stopped responding.
 func TestHungPasswordFileDelaysNoConnection(t *testing.T) {
 	in, file := &Instance{}, filepath.Join(t.TempDir(), ".pgpass")
-	in.Cfg.Database = "postgres"
+	in.Cfg.Database, in.Cfg.ReplicationUser, in.Cfg.ReplicationPassfile = "postgres", "u", file
 	want := func(password string) {
 		t.Helper()
-		cfg, err := in.parseConfig(t.Context(),
-			map[string]string{"host": "/run", "dbname": "postgres", "user": "u", "passfile": file})
+		cfg, err := in.partnerConfig(t.Context(), "db1:5432", "postgres")
 		if err != nil || cfg.Password != password {
 			t.Errorf("got %+v, %v; want the password %q", cfg, err, password)
 		}

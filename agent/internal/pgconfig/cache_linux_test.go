@@ -4,11 +4,12 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"testing/synctest"
 )
 
-// A directory in the file's place stands for a disk that fails every read. In virtual time, no read is too slow.
+// Reading /proc/self/mem from its start fails like a broken disk. In virtual time, no read is too slow.
 func TestCacheKeepsThePasswordOnlyWhileItsDiskFails(t *testing.T) {
 	for _, source := range []string{"passfile", "PGPASSFILE"} {
 		file, conninfo := filepath.Join(t.TempDir(), "pass"), "host=db1 user=u sslmode=disable"
@@ -16,13 +17,13 @@ func TestCacheKeepsThePasswordOnlyWhileItsDiskFails(t *testing.T) {
 		t.Setenv("PGPASSFILE", file)
 		if source == "passfile" {
 			t.Setenv("PGPASSFILE", "")
-			conninfo += " passfile='" + filepath.ToSlash(file) + "'"
+			conninfo += " passfile='" + file + "'"
 		}
 		synctest.Test(t, func(t *testing.T) {
 			var cache Cache
 			want := func(changed error, password string) {
 				t.Helper()
-				cfg, err := cache.Parse(t.Context(), conninfo)
+				cfg, err := cache.ParseOrLast(t.Context(), conninfo)
 				if err := errors.Join(changed, err); err != nil {
 					t.Fatal(err)
 				}
@@ -34,9 +35,13 @@ func TestCacheKeepsThePasswordOnlyWhileItsDiskFails(t *testing.T) {
 			write := func(line string) error {
 				return errors.Join(os.RemoveAll(file), os.WriteFile(file, []byte(line), 0o600))
 			}
-			want(os.Mkdir(file, 0o700), "")
+			fail := func() error { return errors.Join(os.RemoveAll(file), os.Symlink("/proc/self/mem", file)) }
+			want(fail(), "")
 			want(write("*:*:*:*:first"), "first")
-			want(errors.Join(os.Remove(file), os.Mkdir(file, 0o700)), "first")
+			want(fail(), "first")
+			if _, err := cache.Parse(t.Context(), conninfo); !errors.Is(err, syscall.EIO) {
+				t.Errorf("with %s: Parse returned %v; want the disk's error", source, err)
+			}
 			want(write("db2:*:*:*:other"), "")
 			want(write("*:*:*:*:second"), "second")
 			want(os.Remove(file), "")

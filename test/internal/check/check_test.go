@@ -250,7 +250,8 @@ func TestJudge(t *testing.T) {
 			s.returnToA()
 		}},
 		{"the same, on a host whose unanswered commit is kept", "not linearizable", func(s *script) {
-			s.commit("b").Outcome = workload.Unknown
+			op := s.commit("b")
+			op.Outcome, op.Host, op.Target = workload.Unknown, "", "b"
 			s.readAfterLossOf12(11)
 			s.returnToA()
 		}},

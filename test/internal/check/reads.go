@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sort"
@@ -111,7 +112,8 @@ func (j *judge) mayLack(read, w workload.Op, i int, p undonePromotion) bool {
 		return false
 	}
 	later := filterOps(j.ops, func(op workload.Op) bool {
-		return op.Host == p.Primary && !op.Standby && op.Start.After(w.End) && op.Start.Before(p.undoneAt)
+		return cmp.Or(op.Host, op.Target) == p.Primary && !op.Standby &&
+			op.Start.After(w.End) && op.Start.Before(p.undoneAt)
 	})
 	// A standby can show the data of that primary only once it has served.
 	showsPrimary := !read.Standby || slices.ContainsFunc(later, func(op workload.Op) bool {

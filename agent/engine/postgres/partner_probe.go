@@ -12,9 +12,11 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/rejoin"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -122,6 +124,18 @@ func (e *Engine) tryReplication(ctx context.Context, peer engine.Peer) error {
 		return nil
 	case sqlconn.Unreachable(err):
 		return err
+	case background.IsDiskFault(err):
+		// No login was tried, and a PartnerError means that the partner was reached.
+		port, unreachable := dial.Context(ctx, "tcp", peer.Address)
+		if unreachable != nil {
+			return unreachable
+		}
+		_ = port.Close()
+		return &warning.PartnerError{
+			Kind:   warning.ReplicationLoginRefused,
+			Text:   fmt.Sprintf("this host could not open a new replication connection to %s: %v", peer.Host, err),
+			Remedy: "repair the disk of that file; if this warning then remains, restart the agent",
+		}
 	case sqlconn.OutOfConnections(err):
 		return &warning.PartnerError{
 			Kind:   warning.PartnerBusy,

@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // TestPasswordFromPartner checks that a mirror with a missing or outdated password gets it from the primary's agent. A
@@ -78,8 +79,24 @@ func TestPasswordFromPartner(t *testing.T) {
 		t.Errorf("%+v", state)
 	}
 
+	// Reading /proc/self/mem from its start fails like a broken disk.
+	probe := func() error { return b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()) }
+	eventually(t, "the probe logs in", probe)
+	check(t, errors.Join(os.Rename(file, file+".aside"), os.Symlink("/proc/self/mem", file)))
+	eventually(t, "the probe names a failing password file", func() error {
+		err := probe()
+		if found, ok := errors.AsType[*warning.PartnerError](err); ok && strings.Contains(found.Text, file) {
+			return nil
+		}
+		return errors.Join(errors.New("no such warning"), err)
+	})
+
 	// a is lost for good. b has the password under a's address only, and another pair's for any address.
 	a.crashServer()
+	if err := probe(); !sqlconn.Unreachable(err) {
+		t.Errorf("with a failing password file, the probe of a stopped server returned %v", err)
+	}
+	check(t, os.Rename(file+".aside", file))
 	c := newHost(t, newBase(t), "c", func(c *Config) { c.ReplicationPassfile = filepath.Join(c.SocketDir, "pass") })
 	check(t, b.Engine.Close())
 	b.openEngine()

@@ -3,6 +3,8 @@ package background
 import (
 	"context"
 	"errors"
+	"io/fs"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -95,6 +97,7 @@ func (r *Reader[T]) source(key string) *source[T] {
 // IsDiskFault reports whether a disk, an NFS server or a FUSE daemon has failed a read, which says nothing about the
 // file.
 func IsDiskFault(err error) bool {
-	errno, _ := errors.AsType[syscall.Errno](err)
-	return errno == syscall.EIO || errno == syscall.ESTALE || errno == syscall.ETIMEDOUT || errno == syscall.ENOTCONN
+	faults := []error{syscall.EIO, syscall.ESTALE, syscall.ETIMEDOUT, syscall.ENOTCONN}
+	failed, ok := errors.AsType[*fs.PathError](err)
+	return ok && slices.Contains(faults, failed.Err)
 }

@@ -7,9 +7,12 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // A FIFO stands for a home directory whose NFS server has stopped responding.
@@ -60,8 +63,9 @@ func TestRetryOfARefusedLoginEndsWithItsContext(t *testing.T) {
 			_ = writer.Close()
 		}
 	}()
-	_, err := in.dialWithVerified(ctx, "db1:5432", "", true, errors.New("refused"))
-	if !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v; want the context's error", err)
+	refused := errors.New("refused")
+	_, err := in.dialWithVerified(ctx, "db1:5432", "", true, refused)
+	if !errors.Is(err, refused) || sqlconn.Unreachable(err) || !strings.Contains(err.Error(), file) {
+		t.Errorf("got %v; want the refusal, and the name of the file", err)
 	}
 }

@@ -70,8 +70,9 @@ func (in *Instance) dialWithVerified(
 	ctx context.Context, address, database string, replication bool, refused error,
 ) (*pgconn.PgConn, error) {
 	var password string
-	if err := in.passfile.Do(ctx, func() error { password = in.verifiedPassword(); return nil }); err != nil {
-		return nil, fmt.Errorf("%w; read %s: %w", refused, in.Cfg.ReplicationPassfile, err)
+	if in.passfile.Do(ctx, func() error { password = in.verifiedPassword(); return nil }) != nil {
+		// With the context's error, the partner would seem to be unreachable.
+		return nil, fmt.Errorf("%w; reading %s took too long", refused, in.Cfg.ReplicationPassfile)
 	}
 	if password == "" {
 		return nil, refused

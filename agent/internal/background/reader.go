@@ -11,8 +11,13 @@ import (
 	"time"
 )
 
-// readTimeout is far more than reading a small file takes, and a small part of a failover.
-const readTimeout = 50 * time.Millisecond
+const (
+	// readTimeout is far more than reading a small file takes, and a small part of a failover.
+	readTimeout = 50 * time.Millisecond
+	// firstReadTimeout applies when there is no value to fall back to. It is longer because the caller then fails, and
+	// finite because a promotion waits for the operation before it.
+	firstReadTimeout = 3 * time.Second
+)
 
 // Reader reads files that a connection needs, such as passwords and certificates. They are often on another disk than
 // the database, or in a home directory on NFS, and a failover must not wait for that.
@@ -31,23 +36,24 @@ type readResult[T any] struct {
 	fault error
 }
 
-// Read is ReadContext for a caller that cannot give up.
+// Read is ReadContext for a caller without a context.
 func (r *Reader[T]) Read(key string, read func() (T, error)) (T, error) {
-	return r.ReadContext(context.Background(), key, read) //nolint:forbidigo // Nothing can stop a read anyway.
+	return r.ReadContext(context.Background(), key, read) //nolint:forbidigo // ReadContext adds a timeout.
 }
 
 // ReadContext returns the result of read or, if that is slow, the previous result for the same key. With an error for
-// which IsDiskFault is true, it also returns the previous value. Any other error discards that value, and without one
-// the read is awaited until ctx ends: a file that was missing may exist by now.
+// which IsDiskFault is true, it also returns the previous value. Any other error discards that value. Without one, a
+// slow read ends in a timeout and never in the previous error: a file that was missing may exist by now.
 //
 // Results are shared and kept forever: the caller must not modify them, and must use few keys.
 func (r *Reader[T]) ReadContext(ctx context.Context, key string, read func() (T, error)) (T, error) {
 	s := r.source(key)
+	timeout := firstReadTimeout
 	if s.last.Load() != nil {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, readTimeout)
-		defer cancel()
+		timeout = readTimeout
 	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	var result readResult[T]
 	err := s.lane.Do(ctx, func() error {
 		value, err := read()

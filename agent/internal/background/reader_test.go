@@ -51,30 +51,49 @@ func TestReaderKeepsAValueOnlyThroughFaultsOfTheDisk(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want string
-		wait time.Duration // for the next read, which hangs
 	}{
-		{&fs.PathError{Op: "read", Err: syscall.EIO}, "last", readTimeout},
-		{fmt.Errorf("load the key: %w", &fs.PathError{Op: "open", Err: syscall.ESTALE}), "last", readTimeout},
-		{&fs.PathError{Op: "open", Err: syscall.ENOENT}, "", time.Hour},
-		{&fs.PathError{Op: "read", Err: syscall.EISDIR}, "", time.Hour},
-		{errors.New("the first line is empty"), "", time.Hour},
+		{&fs.PathError{Op: "read", Err: syscall.EIO}, "last"},
+		{fmt.Errorf("load the key: %w", &fs.PathError{Op: "open", Err: syscall.ESTALE}), "last"},
+		{&fs.PathError{Op: "open", Err: syscall.ENOENT}, ""},
+		{&fs.PathError{Op: "read", Err: syscall.EISDIR}, ""},
+		{errors.New("the first line is empty"), ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var r Reader[string]
 			r.Set("password", "last")
-			began := time.Now()
-			for _, delay := range []time.Duration{0, time.Hour} {
+			read := func(delay time.Duration, wantErr error, wantWait time.Duration) {
+				t.Helper()
+				began := time.Now()
 				got, err := r.Read("password", func() (string, error) { time.Sleep(delay); return "", c.err })
-				if got != c.want || !errors.Is(err, c.err) {
-					t.Errorf("got %q, %v; want %q, %v", got, err, c.want, c.err)
+				if waited := time.Since(began); got != c.want || !errors.Is(err, wantErr) || waited != wantWait {
+					t.Errorf("%v: got %q, %v after %v; want %q, %v after %v", c.err, got, err, waited, c.want, wantErr,
+						wantWait)
 				}
 			}
-			if time.Since(began) != c.wait {
-				t.Errorf("after %v: waited %v; want %v", c.err, time.Since(began), c.wait)
+			read(0, c.err, 0)
+			if c.want == "" {
+				read(time.Hour, context.DeadlineExceeded, firstReadTimeout)
+			} else {
+				read(time.Hour, c.err, readTimeout)
 			}
 			time.Sleep(time.Hour)
 		})
 	}
+}
+
+func TestFirstReadThatTimedOutServesTheNextCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r Reader[string]
+		slow := func() (string, error) { time.Sleep(time.Minute); return "late", nil }
+		if got, err := r.Read("password", slow); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %q, %v; want a timeout", got, err)
+		}
+		time.Sleep(time.Minute)
+		if got, err := r.Read("password", slow); got != "late" || err != nil {
+			t.Errorf("got %q, %v; want the result of the first read", got, err)
+		}
+		time.Sleep(time.Minute)
+	})
 }
 
 func TestFirstReadEndsWithItsContext(t *testing.T) {

@@ -12,7 +12,6 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
@@ -64,7 +63,7 @@ func (c *drillClient) connect() error {
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = c.engine.cfg.ReplicationUser, password, "tcp", c.address
 	cfg.DialFunc = (&net.Dialer{}).DialContext
-	if cfg.TLS, err = conf.ClientTLS(c.engine.cfg.ReplicationTLS, c.address); err != nil {
+	if cfg.TLS, err = c.engine.inst.ClientTLS(c.address); err != nil {
 		return err
 	}
 	c.session, err = sqlconn.Open(cfg)

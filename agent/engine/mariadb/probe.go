@@ -9,7 +9,6 @@ import (
 	"fmt"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
@@ -33,7 +32,7 @@ func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 		password = cmp.Or(theirs, own)
 	}
 	if err == nil {
-		_, err = conf.ClientTLS(e.cfg.ReplicationTLS, peer.Address)
+		_, err = e.inst.ClientTLS(peer.Address)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", engine.ErrLoginRefused, err)

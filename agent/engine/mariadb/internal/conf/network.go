@@ -58,8 +58,8 @@ func ListensOn(ctx context.Context, c Config, bound string) bool {
 	return false
 }
 
-// ClientTLS returns the TLS configuration for a connection to address, or nil if TLS is off.
-func ClientTLS(t TLS, address string) (*tls.Config, error) {
+// ClientTLS returns the TLS configuration for t, or nil if TLS is off. The caller sets the server name.
+func ClientTLS(t TLS) (*tls.Config, error) {
 	if t.CA == "" {
 		return nil, nil
 	}
@@ -67,8 +67,7 @@ func ClientTLS(t TLS, address string) (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("replication_tls.ca: %w", err)
 	}
-	host, _, _ := net.SplitHostPort(address) // Validated with the configuration.
-	config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: host, MinVersion: tls.VersionTLS12}
+	config := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
 	if !config.RootCAs.AppendCertsFromPEM(text) {
 		return nil, fmt.Errorf("replication_tls.ca: no certificate found in %s", t.CA)
 	}

@@ -106,17 +106,23 @@ func (in *Instance) OpenRemote(address, user, password string) (*sqlconn.Session
 	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = user, password, "tcp", address
 	cfg.DialFunc = dial.Context
 	cfg.Timeout = PartnerTimeout
-	// All addresses share one result, so that the first connection to a new partner does not wait for a hung disk.
-	config, err := in.tlsConfig.Read("", func() (*tls.Config, error) {
-		return conf.ClientTLS(in.cfg.ReplicationTLS, "")
-	})
-	if err != nil {
+	var err error
+	if cfg.TLS, err = in.ClientTLS(address); err != nil {
 		return nil, err
 	}
-	if cfg.TLS = config.Clone(); cfg.TLS != nil {
-		cfg.TLS.ServerName, _, _ = net.SplitHostPort(address) // Validated with the configuration.
-	}
 	return sqlconn.Open(cfg)
+}
+
+// ClientTLS returns the TLS configuration for a connection to address, or nil if TLS is off.
+func (in *Instance) ClientTLS(address string) (*tls.Config, error) {
+	// All addresses share one result, so that the first connection to a new partner does not wait for a hung disk.
+	shared, err := in.tlsConfig.Read("", func() (*tls.Config, error) { return conf.ClientTLS(in.cfg.ReplicationTLS) })
+	if err != nil || shared == nil {
+		return nil, err
+	}
+	config := shared.Clone()
+	config.ServerName, _, _ = net.SplitHostPort(address) // Validated with the configuration.
+	return config, nil
 }
 
 // LogIn connects to a server as the replication account.

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // The agent's open sessions outlast a change of pg_hba.conf or of its role. Once the server has stopped, a rejoin needs
@@ -85,7 +86,9 @@ func (e *Engine) checkLoginsForSwitchover(ctx context.Context, r *postmaster.Run
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, plannedLoginTimeout))
 	defer cancel()
-	if err := e.tryReplication(ctx, peer); errors.Is(err, engine.ErrLoginRefused) {
+	err := e.tryReplication(ctx, peer)
+	found, ok := errors.AsType[*warning.PartnerError](err)
+	if errors.Is(err, engine.ErrLoginRefused) || ok && found.Kind == warning.ReplicationLoginRefused {
 		return fmt.Errorf("this host could not rejoin as the mirror of %s: %w", peer.Host, err)
 	}
 	return nil

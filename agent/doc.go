@@ -14,7 +14,8 @@
 //
 //   - Host names have their last known addresses (names.go). Code that connects takes the resolver from its context.
 //   - The configuration, users and groups are read at startup. The certificate is reloaded in the background.
-//   - The database's password files and certificates fall back to their last content (background.Reader).
+//   - The database's password files and certificates fall back to their last content (background.Reader). A standby's
+//     server reads its own, so it is not ready while their disk hangs (owner.LoginFiles).
 //   - Hooks, PgBouncer, systemctl and the other files of state_dir have their own goroutines. Only a change of the
 //     pair's hosts, its removal and the discovery of a cloned machine write such a file on the loop.
 //

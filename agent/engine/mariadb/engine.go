@@ -52,6 +52,7 @@ type Engine struct {
 	afterPromote background.Job
 	afterRelease background.Job
 	monitor      emergency.Monitor
+	loginFiles   *owner.LoginFiles
 	allowed      sync.Map // statement of checkAllowed -> the connection on which it was tried
 	settingsSeen runSettingsSeen
 	unpaired     atomic.Bool
@@ -124,6 +125,8 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 		cfg: inst.Config(), log: logger, user: inst.User(), inst: inst, turn: turn.New(),
 		polls: turn.NewHealthChecks(), incident: incident{now: clock.Now, idleStartTimeout: idleStartTimeout},
 	}
+	t := e.cfg.ReplicationTLS
+	e.loginFiles = e.user.LoginFiles(t.CA, t.Cert, t.Key)
 	for _, s := range []**sqlconn.Session{
 		&e.adminConn, &e.pollConn, &e.probeConn, &e.healthConn, &e.checkConn, &e.killConn,
 	} {

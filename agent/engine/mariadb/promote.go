@@ -227,6 +227,9 @@ func (e *Engine) checkApply(ctx context.Context, _ *promotion) error {
 	if found["encrypted"] == "1" && (!at.Applying || at.Delay > 0) {
 		return fmt.Errorf("the applier is stopped or delayed, and with encrypt_binlog %w", binlog.ErrEncrypted)
 	}
+	if err := e.loginFiles.CheckPromotion(ctx); err != nil {
+		return err
+	}
 	return e.checkDirectory("the relay log", filepath.Dir(e.inst.Resolve(found["name"])))
 }
 

@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/hang"
 )
 
 // TestReplicationTLSTakesEffect: a mirror does not keep an unencrypted connection once its agent is to use TLS.
@@ -47,4 +49,12 @@ func TestReplicationTLSTakesEffect(t *testing.T) {
 	}
 	a.mustExec("create database shop")
 	b.awaitPosition(a)
+
+	// The server would read the file when it loses its primary. The probe must go on, or its last result would stand.
+	b.awaitPairReady()
+	restore := hang.File(t, file)
+	b.notReady("promote_apply_relay_log", file+": the disk does not respond")
+	eventually(t, "the probe logs in", func() error { return b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()) })
+	restore()
+	b.awaitPairReady()
 }

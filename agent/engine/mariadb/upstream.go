@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -67,21 +66,6 @@ func (f *rejoin) isReceiving(ctx context.Context) (at sqlconn.ReplicaStatus, _ b
 	}
 	err = f.checkPrimaryAnswers(ctx)
 	return at, err == nil && was.SystemID == f.up.systemID && f.up.history.HasAll(at.Received), err
-}
-
-// checkTLSFiles fails if the server could not read a file of replication_tls. The agent's own logins prove nothing,
-// because it may run as root.
-func (e *Engine) checkTLSFiles() error {
-	t := e.cfg.ReplicationTLS
-	for _, name := range []string{t.CA, t.Cert, t.Key} {
-		if name == "" {
-			continue
-		}
-		if err := e.user.Do(func() error { _, err := os.ReadFile(name); return err }); err != nil {
-			return fmt.Errorf("make the files of replication_tls readable for the server's user: %w", err)
-		}
-	}
-	return nil
 }
 
 // queryPrimary reads the primary's system ID and GTID state.

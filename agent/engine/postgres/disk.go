@@ -92,6 +92,9 @@ func (e *Engine) checkEndRecovery(ctx context.Context, a *attempt) error {
 			return emergency.WithRemedy(err, "repair or remount the tablespace's file system")
 		}
 	}
+	if err := e.loginFiles.CheckPromotion(ctx); err != nil {
+		return err
+	}
 	return e.checkFunctions("pg_promote(boolean,integer) pg_wal_replay_resume()")(ctx, a)
 }
 

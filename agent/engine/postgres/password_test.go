@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/test/hang"
 )
 
 // TestPasswordFromPartner checks that a mirror with a missing or outdated password gets it from the primary's agent. A
@@ -137,4 +138,30 @@ func TestPasswordOfAnotherPair(t *testing.T) {
 			t.Errorf("the partner at %q got %q, want %q", partner, got, want)
 		}
 	}
+}
+
+// TestPasswordFileOnABadDisk: a WAL receiver reads the file itself, and a promotion waits for the receiver.
+func TestPasswordFileOnABadDisk(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t, func(c *Config) { c.ReplicationPassfile = filepath.Join(c.SocketDir, "pass") })
+	check(t, errors.Join(a.inst.KeepPassword("", "secret"), b.inst.KeepPassword("", "secret")))
+	b.awaitPairReady()
+	restore := hang.File(t, b.cfg.ReplicationPassfile)
+	b.awaitNotReady("promote_end_recovery", b.cfg.ReplicationPassfile+": the disk does not respond")
+	restore()
+	b.awaitPairReady()
+
+	file, peer := a.cfg.ReplicationPassfile, b.asPeer()
+	check(t, a.probeNow(b))
+	check(t, errors.Join(os.Symlink("/proc/self/mem", file+".new"), os.Rename(file+".new", file)))
+	eventually(t, "the agent has seen the I/O error", func() error {
+		if a.probeNow(b) == nil {
+			return errors.New("not yet")
+		}
+		return nil
+	})
+	peer.Switchover = true
+	_, err := a.HandOver(timeoutContext(t, eventTimeout), peer)
+	wantErrorText(t, err, "could not rejoin as the mirror of b")
+	a.mustExec("insert into t values (1)")
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -71,6 +72,17 @@ func (in *Instance) ToolConninfo(ctx context.Context, address, name string) (map
 func (in *Instance) ReceiverConninfo(ctx context.Context, address, receiver string) (string, error) {
 	params, err := in.ToolConninfo(ctx, address, receiver)
 	return sqlconn.DSN(params), err
+}
+
+// ReceiverFiles returns the files that libpq may open when the WAL receiver connects, configured or by default.
+func (in *Instance) ReceiverFiles() []string {
+	tls, defaults := in.Cfg.ReplicationTLS, filepath.Join(in.User.Home, ".postgresql")
+	return []string{
+		cmp.Or(in.Cfg.ReplicationPassfile, filepath.Join(in.User.Home, ".pgpass")),
+		cmp.Or(tls["sslrootcert"], filepath.Join(defaults, "root.crt")),
+		cmp.Or(tls["sslcert"], filepath.Join(defaults, "postgresql.crt")),
+		cmp.Or(tls["sslkey"], filepath.Join(defaults, "postgresql.key")),
+	}
 }
 
 // DialPartner connects to the partner's instance: to a database, or with replication set for replication

@@ -1,0 +1,2 @@
+// Package hang makes reads of a file wait, as they do on a hung disk.
+package hang

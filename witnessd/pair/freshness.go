@@ -55,6 +55,11 @@ func (s *LastReport) freshUntil(p *Policy) Instant {
 	return max(s.At.Add(p.Lease), s.due.Add(p.Lease-pollInterval(p)))
 }
 
+// isLate reports whether a host may be gone, although its last report can still be fresh. No prediction relies on it.
+func (s *LastReport) isLate(p *Policy, now Instant) bool {
+	return now > s.freshUntil(p).Add(-p.Lease/3)
+}
+
 func nextReportDue(rep *Report, receipt Instant) Instant {
 	if rep.Interval == 0 {
 		return 0

@@ -64,6 +64,9 @@ func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
 		return unknownFate(ReasonNotFollowing,
 			fmt.Sprintf("%s has not replicated since it restarted, so its promotion may find commits missing", r.Mirror))
 	}
+	if mirrorTakesOver && w.lastKnown(r, r.Mirror).isLate(&r.Policy, now) {
+		return unknownFate(ReasonMirrorSilent, w.reportAgeText(r, r.Mirror, now))
+	}
 	return p
 }
 
@@ -91,7 +94,7 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 	case w.mayPrimaryBeUnplugged(&r):
 		return unknownFate(ReasonDrillUnderWay,
 			fmt.Sprintf("%s has not reported since the drill was stopped, so its plug may still be pulled", r.Primary))
-	case !p.Heard, now > p.freshUntil(&r.Policy).Add(-r.Policy.Lease/3): // its report is overdue, so it may be gone
+	case !p.Heard, p.isLate(&r.Policy, now):
 		return unknownFate(ReasonPrimarySilent, w.reportAgeText(r, r.Primary, now))
 	case p.Report.Starting && !p.Report.Serving:
 		return unknownFate(ReasonGrace, fmt.Sprintf("the agent of %s has just started, and is checking its database",

@@ -57,6 +57,10 @@ func TestPredict(t *testing.T) {
 		{"the primary of a mirror that may have been reverted", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.OnlyMarksChecked, r.Engine.Following = true, false })
 		}, lost("a"), pair.FateUnknown, pair.ReasonNotFollowing, "since it restarted", 0},
+		{"the primary of a mirror whose report is late", func(l *leader) {
+			l.after(2500 * ms)
+			l.sendReports("a")
+		}, lost("a"), pair.FateUnknown, pair.ReasonMirrorSilent, "b reported 2.5s ago", 0},
 		{"the primary of a restarted mirror that replicates", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.OnlyMarksChecked = true })
 		}, lost("a"), pair.FateMoves, "", "", 3500 * ms},

@@ -126,7 +126,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 		polls: turn.NewHealthChecks(), incident: incident{now: clock.Now, idleStartTimeout: idleStartTimeout},
 	}
 	t := e.cfg.ReplicationTLS
-	e.loginFiles = e.user.LoginFiles(t.CA, t.Cert, t.Key)
+	e.loginFiles = owner.NewLoginFiles(e.user, t.CA, t.Cert, t.Key)
 	for _, s := range []**sqlconn.Session{
 		&e.adminConn, &e.pollConn, &e.probeConn, &e.healthConn, &e.checkConn, &e.killConn,
 	} {

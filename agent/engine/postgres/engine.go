@@ -180,7 +180,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	e.observeConn.LockTimeout, e.writeConn.LockTimeout = instance.PollLockTimeout, instance.PollLockTimeout
 	e.actionConn.LockTimeout = actionLockTimeout
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
-	e.loginFiles = e.user.LoginFiles(inst.ReceiverFiles()...)
+	e.loginFiles = owner.NewLoginFiles(e.user, inst.ReceiverFiles()...)
 	e.walEnd.Log, e.walEnd.Go = logger, e.goCancelable
 	e.canceled.File = inst.StateFile(agentfile.Canceled)
 	e.canceled.DataDir, e.canceled.Boot = inst.Cfg.DataDir, clock.BootID()

@@ -31,8 +31,8 @@ type LoginFiles struct {
 	current atomic.Pointer[string] // the file whose read began last
 }
 
-// LoginFiles returns the named files, which are read as this user. Empty names are ignored.
-func (u User) LoginFiles(names ...string) *LoginFiles {
+// NewLoginFiles returns the named files, which are read as u. Empty names are ignored.
+func NewLoginFiles(u User, names ...string) *LoginFiles {
 	return &LoginFiles{user: u, names: slices.DeleteFunc(names, func(name string) bool { return name == "" })}
 }
 

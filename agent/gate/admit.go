@@ -143,15 +143,18 @@ func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*rela
 		case <-ctx.Done():
 		}
 	}()
-	address := g.o.Database
-	if !w.local {
-		address = w.partner
-	}
 	first, err := g.buildPreamble(n, w)
 	if err != nil {
 		return nil, err
 	}
-	server, err := g.o.Dial(ctx, address)
+	var server net.Conn
+	address := g.o.Database
+	if w.local {
+		server, err = g.dialDatabase(ctx, n)
+	} else {
+		address = w.partner
+		server, err = g.o.Dial(ctx, address)
+	}
 	if err != nil {
 		if ctx.Err() == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			g.m.dialErrors.WithLabelValues(w.metricLabel()).Inc()

@@ -33,6 +33,9 @@ type Options struct {
 	ProxyProtocol bool
 	// Database is where the local database listens (host:port).
 	Database string
+	// HostAddresses returns the addresses that this host advertises, without blocking. The database sees one of them
+	// instead of loopback when the client is on another machine. It is nil if no login depends on the address.
+	HostAddresses func() []netip.Addr
 	// Clock reads the host's boot-time clock. It is called before every transfer, from several goroutines.
 	Clock func() hold.Instant
 	// Logger receives refusals and lease expiries. It may be nil.

@@ -35,7 +35,11 @@ func (g *Gate) buildPreamble(n pendingClient, w *activeRoute) ([]byte, error) {
 	if w.local && !g.o.ProxyProtocol {
 		return n.first, nil
 	}
-	h := proxyproto.HeaderProxyFromAddrs(2, n.client, n.to)
+	source, destination := n.client, n.to
+	if w.local {
+		source, destination = n.addressesForDatabase()
+	}
+	h := proxyproto.HeaderProxyFromAddrs(2, source, destination)
 	if !w.local {
 		err := h.SetTLVs([]proxyproto.TLV{{Type: gateTLV, Value: []byte(gateGreet + g.o.Instance)}})
 		if err != nil {

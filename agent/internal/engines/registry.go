@@ -64,7 +64,7 @@ func postgresSpec(c *postgres.Config) Spec {
 	return Spec{
 		Name: Postgres, Section: Postgres, Config: printed, Example: deploy.AgentConfig,
 		Listen: c.Listen, Advertise: c.Advertise, DataDir: c.DataDir, OSUser: c.OSUser, ListenHosts: c.ListenHosts(),
-		Capabilities: Capabilities{PgBouncer: true, CallsBeforeStop: true},
+		Capabilities: Capabilities{PgBouncer: true, CallsBeforeStop: true, LoginsByAddress: true},
 		SetDefaults:  func() { *c = postgres.Default() },
 		Validate:     c.Validate,
 		Open: func(statePrefix string, log *slog.Logger) (engine.Engine, error) {
@@ -96,7 +96,7 @@ func mariaDBSpec(c *mariadb.Config) Spec {
 	return Spec{
 		Name: MariaDB, Section: MariaDB, Config: printed, Example: deploy.AgentExample(MariaDB),
 		Listen: c.Listen, Advertise: c.Advertise, DataDir: c.DataDir, OSUser: c.OSUser, ListenHosts: c.ListenHosts(),
-		Capabilities: Capabilities{CallsBeforeStop: true},
+		Capabilities: Capabilities{CallsBeforeStop: true, LoginsByAddress: true},
 		SetDefaults:  func() { *c = mariadb.Default() },
 		Validate:     c.Validate,
 		Open: func(statePrefix string, log *slog.Logger) (engine.Engine, error) {

@@ -68,6 +68,7 @@ type Capabilities struct {
 	PgBouncer          bool // PgBouncer can run in front of the database
 	CallsBeforeStop    bool // HandOver calls engine.Peer.BeforeStop
 	WantsExclusiveGate bool // the database should be reachable only through an exclusive gate
+	LoginsByAddress    bool // the client's address can decide a login, as in pg_hba.conf
 }
 
 // Setup is what `witness-agent setup` needs from an engine.

@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"cmp"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -41,11 +42,16 @@ func (r *gateRouter) openGate(
 	c config.Instance, clock func() hold.Instant, log *slog.Logger, reg prometheus.Registerer,
 ) *gate.Gate {
 	r.address = c.Gate.Reachable()
-	r.proxy = gate.New(gate.Options{
+	options := gate.Options{
 		Instance: c.Name, Allow: c.Gate.Networks(), MaxConnections: c.Gate.MaxConnections, Wait: c.Gate.Wait,
 		ProxyProtocol: c.Gate.ProxyProtocol, Database: dialAddress(c.Listen()), Clock: clock,
 		Logger: log, Registerer: reg, KeepSessions: r.keepSessions,
-	})
+	}
+	if spec := c.Spec(); spec.LoginsByAddress {
+		host, _ := resolver.SplitHostPort(cmp.Or(spec.Advertise, spec.Listen))
+		options.HostAddresses = func() []netip.Addr { return r.dns.Addresses(host) }
+	}
+	r.proxy = gate.New(options)
 	return r.proxy
 }
 

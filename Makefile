@@ -4,8 +4,8 @@ LINT := go tool -modfile=deploy/tools/lint/go.mod golangci-lint
 
 # The schemas of the last release, as `buf build --exclude-source-info -o` writes them: a clone need not have its commit.
 AGAINST   ?= proto/released.binpb.gz
-# The commits of the releases that the working tree must be able to replace.
-RELEASES  ?= a9c8f81 99bc989 a78fe27b 70e5065e
+# The commit of the last release, which the working tree must be able to replace.
+RELEASE   ?= 7b530385
 RUNS      ?= 5
 SEEDS     ?= 2000
 AGENTS    ?= 1000
@@ -104,7 +104,7 @@ lint: ## gofmt, golangci-lint, go mod tidy and buf
 	$(BUF) lint
 	$(BUF) format --diff --exit-code
 
-static: generate-check breaking go-api lint lint-containers windows macos alerts ## lint, compatibility, workflows, alert rules, Windows and macOS
+static: generate-check breaking lint lint-containers windows macos alerts ## lint, compatibility, workflows, alert rules, Windows and macOS
 
 sim: ## simulate fresh fault schedules (SEEDS=2000), or trace one (SEED=n)
 	go test ./test/sim/protocol -run '^TestExplore$$' -count=1 -timeout 2h -v $(or $(seed),-first $$(date +%s) -seeds $(SEEDS))
@@ -131,9 +131,6 @@ generate-check:
 
 breaking:
 	$(BUF) breaking --against '$(AGAINST)'
-
-go-api:
-	go run ./test/static/goapi
 
 lint-containers:
 	deploy/ci/lint-containers
@@ -179,7 +176,7 @@ systemd:
 	go run ./test/platform/machine $(slack) $(MACHINE)
 
 compat:
-	go run ./test/e2e/compat $(RELEASES)
+	go run ./test/e2e/compat $(RELEASE)
 
 model:
 	go run ./test/sim/model

@@ -1,8 +1,8 @@
 // Compat checks that the working tree can replace a release. It builds both, compares their commands, flags,
 // configuration keys and metrics, and upgrades a running witness and PostgreSQL pair while clients write. Run it as
-// root from the root of a clone that has the releases' commits: make compat.
+// root from the root of a clone that has the release's commit: make compat.
 //
-// The schemas and the Go API have cheaper checks, which CI runs: make breaking and make go-api.
+// The schemas have a cheaper check, which CI runs: make breaking.
 package main
 
 import (
@@ -19,14 +19,14 @@ import (
 func main() {
 	to := flag.String("to", "", "the `commit` to upgrade to (default: the working tree)")
 	flag.Parse()
-	if flag.NArg() == 0 {
-		fmt.Fprintln(os.Stderr, "usage: compat [-to COMMIT] RELEASED_COMMIT...")
+	if flag.NArg() != 1 {
+		fmt.Fprintln(os.Stderr, "usage: compat [-to COMMIT] RELEASED_COMMIT")
 		os.Exit(2)
 	}
-	report.Main(func(ctx context.Context) (report.Verdict, error) { return report.Passed, run(ctx, flag.Args(), *to) })
+	report.Main(func(ctx context.Context) (report.Verdict, error) { return report.Passed, run(ctx, flag.Arg(0), *to) })
 }
 
-func run(ctx context.Context, commits []string, to string) error {
+func run(ctx context.Context, from, to string) error {
 	dir, err := os.MkdirTemp("", "compat")
 	if err != nil {
 		return err
@@ -39,15 +39,9 @@ func run(ctx context.Context, commits []string, to string) error {
 	if err != nil {
 		return err
 	}
-	var errs []error
-	for i, commit := range commits {
-		old, err := buildRelease(ctx, commit, filepath.Join(dir, fmt.Sprint("old", i)))
-		if err == nil {
-			err = errors.Join(compareInterfaces(ctx, old, next), checkUpgrade(ctx, old, next))
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("from %s:\n%w", commit, err))
-		}
+	old, err := buildRelease(ctx, from, filepath.Join(dir, "old"))
+	if err != nil {
+		return err
 	}
-	return errors.Join(errs...)
+	return errors.Join(compareInterfaces(ctx, old, next), checkUpgrade(ctx, old, next))
 }

@@ -53,7 +53,7 @@ func buildIndex(t *testing.T) *index {
 		if err != nil {
 			return err
 		}
-		if x.files[name] = ""; d.IsDir() && slices.Contains([]string{".git", "bin", "test/static/docs", "test/static/goapi"}, name) {
+		if x.files[name] = ""; d.IsDir() && slices.Contains([]string{".git", "bin", "test/static/docs"}, name) {
 			return fs.SkipDir
 		}
 		if !d.Type().IsRegular() {

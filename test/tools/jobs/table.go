@@ -66,7 +66,7 @@ var e2eJobs = []job{
 // They write nothing that git tracks: results resume only while the checkout is unchanged.
 var nightlyJobs = []job{
 	{"exploration", 80 * minute, sideBySide,
-		"build_release 70e5065e; " + explore + `-seed $SEED -for 1h -release "$OUT-release"`},
+		"build_release 7b530385; " + explore + `-seed $SEED -for 1h -release "$OUT-release"`},
 	{"properties", 10 * minute, once, "RAPID_SEED=$SEED RAPID_CHECKS=3000 " +
 		"gotest ./agent/hold ./agent/link ./internal/pulse ./witnessd/ledger ./witnessd/pair"},
 	{"planted-bugs", 30 * minute, once, long + "./test/e2e/explore"},

@@ -1,0 +1,4 @@
+package deadman
+
+// StartFunc starts a watchdog process.
+type StartFunc = func() error

@@ -182,7 +182,7 @@ func (f *rejoin) prepareBackup(ctx context.Context, dir string) error {
 	return f.inst.WriteMetaIn(dir, instance.Meta{
 		SystemID: f.up.systemID, Role: instance.WasMirror, Behind: true, Begin: begin, Fresh: true, Unchecked: true,
 		Pair: f.peer.Pair, ClonedIn: f.peer.Pair, Partner: was.Partner, Mirror: was.Mirror, Dedicated: was.Dedicated,
-		BinlogSuspect: was.BinlogSuspect,
+		BinlogSuspect: was.BinlogSuspect, InheritedExpiry: was.InheritedExpiry,
 	})
 }
 
@@ -250,6 +250,9 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 		return f.installExternal(ctx, nil) // Logs on another disk may be all that is left of a lost one (rule R28).
 	}
 	if err := f.checkTruncatedFiles(ctx); err != nil {
+		return err
+	}
+	if err := f.keepBinlog(ctx, f.withLogPaths(f.cfg.DataDir).Binlog); err != nil {
 		return err
 	}
 	u, estimate := f.summarizeDataDir(f.cfg.DataDir)

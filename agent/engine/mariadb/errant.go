@@ -95,6 +95,11 @@ func (e *Engine) resetBinlog(ctx context.Context) error {
 // restartBinlog replaces the binlog with an empty one that continues a history at a position. Without the history,
 // this copy would appear to lack all earlier branches.
 func (e *Engine) restartBinlog(ctx context.Context, history binlog.History, at binlog.Position) error {
+	if was := e.inst.ReadMeta(); was.Begin == "" { // A clone's binlog has nothing to keep.
+		if err := e.keepBinlog(ctx, was.Binlog); err != nil {
+			return err
+		}
+	}
 	if err := e.deleteBinlog(ctx); err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
 	e.incident.settings.NoteStart(e.inst.StateFile(agentfile.Started), e.readHostSettings(options))
-	cmd, err := e.serverCommand(set, truncate)
+	cmd, err := e.serverCommand(ctx, set, truncate)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (e *Engine) readHostSettings(options map[string]string) map[string]string {
 
 // serverCommand builds the server's command. It runs in its own session without a pipe to the agent, so it survives the
 // agent and signals to the agent's process group.
-func (e *Engine) serverCommand(set map[string]string, truncate bool) (*exec.Cmd, error) {
+func (e *Engine) serverCommand(ctx context.Context, set map[string]string, truncate bool) (*exec.Cmd, error) {
 	file, err := instance.FindProgram(e.cfg.BinDir, instance.ServerProgram)
 	if err != nil {
 		return nil, err
@@ -127,6 +127,13 @@ func (e *Engine) serverCommand(set map[string]string, truncate bool) (*exec.Cmd,
 	args := e.inst.OptionArgs()
 	for _, s := range conf.UnlessSet(conf.DefaultSettings(), set) {
 		args = append(args, s.Arg())
+	}
+	retention, err := e.inst.ReadRetention(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if retention.SetByAgent {
+		args = append(args, conf.ExpirySetting(retention.Expiry).Arg())
 	}
 	args = append(args, e.inst.ExtraArgs(set)...)
 	for _, s := range append(conf.RunSettings(e.cfg), conf.Setting{Name: "server_id", Value: conf.NewServerID()}) {

@@ -73,15 +73,16 @@ func SyncRelayLog(m MirrorSync) string {
 	return "10000" // The server's own default.
 }
 
-// DefaultRelayLog is the base name of the relay log, unless the option files have another.
-const DefaultRelayLog = "witness-relay"
+// The base names of the binlog and of the relay log, unless the option files have others.
+const (
+	DefaultBinlog   = "witness-bin"
+	DefaultRelayLog = "witness-relay"
+)
 
 // DefaultSettings returns the settings that the administrator may override.
 func DefaultSettings() []Setting {
 	return []Setting{
-		// By default the server never purges its binlog.
-		{"binlog_expire_logs_seconds", "864000"},
-		{"log_bin", "witness-bin"},
+		{"log_bin", DefaultBinlog},
 		{"relay_log", DefaultRelayLog},
 		// One thread falls behind where the primary has many writers.
 		{"slave_parallel_threads", "8"},
@@ -96,9 +97,6 @@ func DefaultSettings() []Setting {
 func UnlessSet(wanted []Setting, set map[string]string) []Setting {
 	return slices.DeleteFunc(wanted, func(s Setting) bool {
 		value, found := set[s.Name]
-		if _, days := set["expire_logs_days"]; days && s.Name == "binlog_expire_logs_seconds" {
-			return true // An alias of this setting.
-		}
 		return found && value != s.Value
 	})
 }

@@ -79,6 +79,8 @@ type Meta struct {
 	Serial bool `json:"serial,omitempty"`
 	// RelayKept is the number of a mirror's oldest relay log file that is not proved to be applied; 0 if unknown.
 	RelayKept uint64 `json:"relay_kept,omitempty"`
+	// InheritedExpiry is the last primary's binlog_expire_logs_seconds, if that keeps more than the agent's default.
+	InheritedExpiry string `json:"inherited_expiry,omitempty"`
 	// Fresh is true for a clone that has not replicated yet.
 	Fresh bool `json:"fresh,omitempty"`
 	// ClonedIn is the ID of the pair in which the copy was cloned. Any other copy may have rows that no binlog shows.

@@ -31,7 +31,8 @@ func listEffects(ctx context.Context, c conf.Config) (list []string, err error) 
 	}
 	l, errLayout := in.ReadLayout(ctx)
 	gate, include, errGate := in.GateFile()
-	if err := cmp.Or(errLayout, errGate); err != nil {
+	retention, errRetention := in.ReadRetention(ctx)
+	if err := cmp.Or(errLayout, errGate, errRetention); err != nil {
 		return nil, err
 	}
 	var settings []string
@@ -44,6 +45,9 @@ func listEffects(ctx context.Context, c conf.Config) (list []string, err error) 
 		"the agent controls server_id, report_host, report_port, skip_networking and sync_relay_log",
 		"the database "+sqlconn.Schema+" and the account "+c.ReplicationUser+" are created, and so is "+
 			in.Path(instance.MetaFile))
+	if retention.SetByAgent {
+		list = append(list, "the binlog that the pair needs expires after ten days, unless the primary's is kept longer")
+	}
 	if include != "" {
 		list = append(list, in.MainFile()+" gets the line: "+include)
 	}

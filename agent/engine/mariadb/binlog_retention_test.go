@@ -1,0 +1,95 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+// awaitExpiry waits until the server's binlog expires after the given number of seconds.
+func (h *host) awaitExpiry(seconds string) {
+	h.t.Helper()
+	eventually(h.t, h.name+" keeps its binlog", func() error {
+		h.notices.Expire()
+		h.mustObserve()
+		if got := h.queryValue("select @@binlog_expire_logs_seconds"); got != seconds {
+			return fmt.Errorf("the expiry is %s, want %s", got, seconds)
+		}
+		return nil
+	})
+}
+
+func insertOption(t testing.TB, file, line string) {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	check(t, err)
+	check(t, os.WriteFile(file, []byte(strings.Replace(string(text), "[mariadbd]\n", "[mariadbd]\n"+line+"\n", 1)), 0o644))
+}
+
+// TestOwnBinlogIsKept: only the primary's options have log_bin. Neither host deletes a file, not even for a reset or a
+// clone, until the administrator sets an expiry.
+func TestOwnBinlogIsKept(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	insertOption(t, a.cfg.ConfigFile, "log_bin = shop-bin")
+	a.becomePrimary(b)
+	a.mustRelease()
+	a.awaitDeferred()
+	b.becomeMirror(a)
+	a.awaitExpiry("0")
+	b.awaitExpiry("0")
+	a.mustExec("create database shop")
+	keptFiles := func() []string {
+		found, err := filepath.Glob(b.cfg.DataDir + ".binlog.kept-*/witness-bin.000001")
+		check(t, err)
+		return found
+	}
+
+	b.mustExec("flush tables") // An errant transaction, for which the binlog is reset.
+	b.becomeMirror(a)
+	if got := keptFiles(); len(got) != 1 {
+		t.Fatalf("kept after a reset: %v", got)
+	}
+	peer := a.asPeer()
+	peer.Mirror = b.asPeer().Mirror
+	stopPolling := a.startPolling()
+	check(t, b.Reclone(timeoutContext(t, eventTimeout), peer, nil))
+	stopPolling()
+	kept := keptFiles()
+	if got := b.queryValue("select @@binlog_expire_logs_seconds"); got != "0" || len(kept) != 2 {
+		t.Fatalf("after a clone, the expiry is %s and the kept files are %v", got, kept)
+	}
+
+	check(t, os.Chtimes(kept[0], time.Time{}, time.Now().AddDate(0, 0, -31)))
+	a.mustExec("set global expire_logs_days = 30")
+	b.awaitExpiry("2592000")
+	b.awaitState("has deleted the expired file", func(engine.State) bool { return len(keptFiles()) < 2 })
+	if got := keptFiles(); len(got) != 1 || got[0] != kept[1] {
+		t.Errorf("kept after the expiry: %v", got)
+	}
+}
+
+// TestEarlierExpiryIsUndone: release 0.5.0 put ten days into the option file and onto the command line of any server.
+func TestEarlierExpiryIsUndone(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	a.becomePrimary(b)
+	a.mustRelease()
+	a.awaitDeferred()
+	a.awaitExpiry("864000")
+	gate, _, err := a.inst.GateFile()
+	check(t, err)
+	insertOption(t, gate, "binlog_expire_logs_seconds = 864000")
+	insertOption(t, a.cfg.ConfigFile, "log_bin = shop-bin")
+	a.awaitExpiry("0")
+	if text, err := os.ReadFile(gate); err != nil || strings.Contains(string(text), "expire") {
+		t.Errorf("the next start would delete files: %v\n%s", err, text)
+	}
+}

@@ -67,12 +67,12 @@ func TestDurabilityWarnings(t *testing.T) {
 	a.mustExec(`alter role "the app" in database "shop=1" set synchronous_commit = remote_write`)
 	a.mustExec(`alter database "shop=1" set synchronous_commit = 'FALSE'`)
 	a.mustExec("alter role postgres set synchronous_commit = remote_apply")
-	const source = " connection 'host=/nonexistent' publication p with (connect = false)"
+	const source = " connection 'host=/nonexistent' publication p with (connect = false, synchronous_commit = local)"
 	runRemedy(t, engine.Warning{Command: a.inst.Location("", "").PsqlIn("shop=1",
 		`create subscription "it's"`+source, `alter subscription "it's" enable`, "create subscription disabled"+source,
 		"create unlogged table cart (n int primary key)")})
 
-	found := append(a.awaitWarnings("subscription_not_synchronous", 1), a.awaitWarnings("commits_not_synchronous", 3)...)
+	found := a.awaitWarnings("commits_not_synchronous", 4)
 	for i, want := range []string{
 		`subscription "it's" in database shop=1 `, `false for database "shop=1", `, `local for role "the app", `,
 		`remote_write for role "the app" in database "shop=1", `,
@@ -82,7 +82,6 @@ func TestDurabilityWarnings(t *testing.T) {
 		}
 		runRemedy(t, found[i])
 	}
-	a.awaitWarnings("subscription_not_synchronous", 0)
 	a.awaitWarnings("commits_not_synchronous", 0)
 
 	if w := a.awaitWarnings("unlogged_tables", 1)[0]; !strings.Contains(w.Text, "database shop=1 ") ||

@@ -111,6 +111,8 @@ type Engine struct {
 	commitWait  recentWait       // used only by health checks
 	commitRate  commitrate.Meter // likewise
 
+	subscriptions subscriptionState
+
 	drift    *drift.Detector // compares this instance with the partner's
 	replicas *replicas.Keeper
 

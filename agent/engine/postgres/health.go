@@ -182,7 +182,7 @@ func (e *Engine) observeHealth(ctx context.Context, r *postmaster.Run, state *en
 	}
 	blocked := state.Refused != "" && e.health.checkLocked
 	state.Warnings = slices.Concat(state.Warnings, e.lockWarnings(ctx, r, blocked), found, e.applied.warnings(r.ID),
-		e.cachedWarnings(ctx, r, state.Role == engine.RolePrimary))
+		e.cachedWarnings(ctx, r, state))
 	if blocked {
 		return
 	}

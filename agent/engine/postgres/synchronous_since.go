@@ -14,6 +14,7 @@ import (
 	"strconv"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/internal/agentfile"
@@ -111,12 +112,12 @@ func (f *follower) waitingCommitLimit(ctx context.Context, r *postmaster.Run, co
 // some of them do not wait for the mirror.
 func (e *Engine) synchronousSessions(ctx context.Context, r *postmaster.Run) (int, error) {
 	ask := e.checkConn.Bind(r)
-	subscriptions, errSubscriptions := e.checker.SubscriptionWarnings(ctx, r, ask)
+	subscriptions, errSubscriptions := checks.ListSubscriptions(ctx, ask)
 	roles, errRoles := e.checker.RoleCommitWarnings(ctx, r, ask)
 	if err := errors.Join(e.checkDurability(ctx, r), e.checkAutoConf(), errSubscriptions, errRoles); err != nil {
 		return 0, err
 	}
-	if lowered := append(subscriptions, roles...); len(lowered) > 0 {
+	if lowered := append(e.checker.SubscriptionWarnings(subscriptions), roles...); len(lowered) > 0 {
 		return 0, errors.New(lowered[0].Text)
 	}
 	rows, err := ask(ctx, "select current_setting('max_connections')::int + current_setting('max_worker_processes')::int")

@@ -68,7 +68,7 @@ func dropRestartWarnings(list []engine.Warning) []engine.Warning {
 }
 
 // cachedWarnings returns the latest warnings of run r without blocking, and starts the next round if it is due.
-func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run, primary bool) []engine.Warning {
+func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run, state *engine.State) []engine.Warning {
 	list, status := e.warnings.Latest(ctx, background.Check[[]engine.Warning]{
 		Subject: r.ID, Interval: warningsInterval, Timeout: warningsTimeout, StaleTimeout: warningsTimeout + time.Second,
 		Start: e.checkStarter(r.Gone), Run: func(ctx context.Context) []engine.Warning { return e.collectWarnings(ctx, r) },
@@ -82,10 +82,11 @@ func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run, primary 
 	case background.Pending: // A critical warning may be about to appear.
 		list = []engine.Warning{warning.ChecksPending.With("the first checks for warnings are still running", "")}
 	}
-	if primary {
-		return slices.Concat(list, e.commitCheck.Load().listWarnings(r.ID, clock.Now()))
+	if state.Role != engine.RolePrimary {
+		return slices.Clone(list)
 	}
-	return slices.Clone(list)
+	commits := slices.Concat(e.commitCheck.Load().listWarnings(r.ID, clock.Now()), e.subscriptionWarnings(ctx, r, state))
+	return slices.Concat(list, slices.Compact(commits)) // Both may be unchecked.
 }
 
 // collectWarnings runs every source.
@@ -123,6 +124,9 @@ func (c *commitCheck) listWarnings(run string, now time.Time) []engine.Warning {
 	if c != nil && c.run == run && (len(c.warnings) > 0 || now.Sub(c.began) <= commitCheckMaxAge) {
 		return c.warnings
 	}
-	return []engine.Warning{warning.CommitsUnchecked.With(
-		"the agent has no recent check of whether all commits wait for the mirror", "")}
+	return []engine.Warning{commitsUnchecked()}
+}
+
+func commitsUnchecked() engine.Warning {
+	return warning.CommitsUnchecked.With("the agent has no recent check of whether all commits wait for the mirror", "")
 }

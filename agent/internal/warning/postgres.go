@@ -39,7 +39,7 @@ var (
 		"`synchronous_commit` is below `on`").
 		vary("for all sessions of the primary", critical|notReady)
 	SubscriptionNotSynchronous = postgres.declare("subscription_not_synchronous", critical,
-		"a subscription confirms rows before the mirror has them")
+		"the agent has not yet replaced a subscription's default, `synchronous_commit = off`")
 	FsyncOff = postgres.declare("fsync_off", critical|notReady,
 		"`fsync` is off")
 	FullPageWritesOff = postgres.declare("full_page_writes_off", warning,

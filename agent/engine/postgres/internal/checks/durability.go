@@ -75,41 +75,18 @@ func LoweredForAll(ctx context.Context, ask sqlconn.QueryFunc, files ConfigRows)
 	return rows[0].Text(0), "reload the server, which still runs with an earlier value", nil
 }
 
-// DurabilityWarnings names the subscriptions, roles and databases whose commits do not wait for the mirror. What a
-// session sets for itself is not visible to others.
+// DurabilityWarnings names the subscriptions, roles and databases for which the user has lowered synchronous_commit.
+// What a session sets for itself is not visible to others.
 func (ch *Checker) DurabilityWarnings(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
-	subscriptions, err := ch.SubscriptionWarnings(ctx, r, ask)
+	subscriptions, err := ListSubscriptions(ctx, ask)
 	if err != nil {
 		return nil, err
 	}
+	subscriptions = slices.DeleteFunc(subscriptions, Subscription.HasDefault)
 	roles, err := ch.RoleCommitWarnings(ctx, r, ask)
-	return append(subscriptions, roles...), err
-}
-
-// SubscriptionWarnings covers all databases: pg_subscription is a shared catalog. An apply worker overrides the
-// server's synchronous_commit with the subscription's, which is off by default. It then confirms rows to the publisher
-// once they are on the local disk, and the publisher never sends them again.
-func (ch *Checker) SubscriptionWarnings(
-	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
-) ([]engine.Warning, error) {
-	rows, err := ask(ctx, `select quote_ident(s.subname), d.datname, s.subsynccommit
-		from pg_subscription s join pg_database d on d.oid = s.subdbid where s.subenabled order by 2, 1`)
-	var all []engine.Warning
-	for _, row := range rows {
-		name, database, value := row.Text(0), row.Text(1), row.Text(2)
-		if waitsForMirror(value) {
-			continue
-		}
-		all = append(all, warning.SubscriptionNotSynchronous.Fill(engine.Warning{
-			Text: fmt.Sprintf("subscription %s in database %s has synchronous_commit = %s, so it confirms rows to its "+
-				"publisher before the mirror has them, and a failover loses these rows permanently", name, database, value),
-			Command:     ch.Location("", "").PsqlIn(database, "ALTER SUBSCRIPTION "+name+" SET (synchronous_commit = on)"),
-			CommandHost: ch.HostName(),
-		}))
-	}
-	return LimitWarnings(all, "subscriptions have synchronous_commit below on; see pg_subscription"), err
+	return append(ch.SubscriptionWarnings(subscriptions), roles...), err
 }
 
 // RoleCommitWarnings reports roles and databases that lower synchronous_commit.

@@ -119,7 +119,7 @@ func buildCatalog() (all []Action) {
 	add(Feature, features())
 	add(Fault, powerFaults(), processFaults(), networkFaults(), machineFaults())
 	add(Command, procedureCommands(), policyCommands(), memberCommands(), witnessCommands())
-	add(State, setupStates(), fileStates(), leftoverStates(), liveStates())
+	add(State, setupStates(), fileStates(), leftoverStates(), liveStates(), subscriptionStates())
 	add(Damage, damages())
 	add(Surroundings, impairments())
 	add(Load, loads())

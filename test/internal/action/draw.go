@@ -16,7 +16,7 @@ const (
 		"{|+sites {|+near|+near} {|+site-failover=15s}}}"
 	labForm = hostsForm + " {+power|+power|+power|+power|+power|+power|{+small-disks|+small-disks|+clocks}} " +
 		"{||||+gates} {|||||+strict} {|||+timeouts} "
-	postgresForm = "+small-wal {||+debian} {|||||||||+next-major}"
+	postgresForm = "+small-wal {||+debian} {||||||subscribe|subscribe|subscribe|+next-major}"
 	mariadbForm  = "{|+sync-disk|+small-relay|+sync-disk +small-relay}"
 	// demoForm lacks what needs a SQL server: routes, disks of its own and sites.
 	demoForm = "+light {|+watchdog} {|||+profile=fast|+profile=lan} {|||+lines} {|||+spare} {|+power} {|||||+strict}"

@@ -56,6 +56,8 @@ type Run struct {
 	backup   string
 	incident *incident // set by cold-data
 
+	subscription *subscription // set by subscribe
+
 	hasLoadTables bool
 
 	impaired   *Call             // the last fault of the surroundings
@@ -359,6 +361,7 @@ func (r *Run) Check(ctx context.Context) check.Result {
 		r.repair("")
 	}
 	permits := r.listPermits()
+	r.checkSubscription(permits)
 	_, _ = r.Clients.ReadEvents(ctx) // Clients.Check reports a failure
 	r.Clients.Record(func(h *check.History) {
 		if f, failed := errors.AsType[check.Finding](context.Cause(r.Ctx)); failed {

@@ -88,9 +88,9 @@ instances:
         server_spn: ""
       # The write lease that the group was created with; 0s: none. (ag)
       write_lease: 0s
-      # bounded: promote the mirror if the primary is unreachable, and report the maximum data loss.
-      # strict: promote it only after the primary has stepped down or an operator confirms. (mirroring)
-      policy: bounded
+      # strict: promote the mirror only after the primary has stepped down, or an operator accepts the loss.
+      # bounded: also promote it if the primary is unreachable, which can lose a few seconds of commits. (mirroring)
+      policy: strict
       # How the agent starts and stops SQL Server. Set exactly one of windows_service, unit (systemd:
       # mssql-server.service) and command. (site)
       service:

@@ -82,6 +82,9 @@ func (k *sqlserverKit) configSection() string {
 	if k.h.fleet.opts.exclusiveGates() {
 		text += "      advertise: " + k.h.Gate + "\n"
 	}
+	if policy := k.h.Made.MirroringPolicy; policy != "" {
+		text += "      policy: " + policy + "\n"
+	}
 	if k.engine == "sqlserver-ag" {
 		text += k.groupSection()
 	} else {

@@ -82,8 +82,8 @@ type Config struct {
 	// WriteLease is the write lease that the group was created with (sqlserver-ag, SQL Server 2019 and later); 0 is
 	// none.
 	WriteLease time.Duration `yaml:"write_lease"`
-	// Policy is bounded or strict (sqlserver-mirroring). When the primary is lost, bounded promotes the mirror
-	// without proof of zero data loss and reports the maximum loss in seconds; strict waits for an operator.
+	// Policy is strict or bounded (sqlserver-mirroring). When the primary's host is lost, strict waits for an operator;
+	// bounded promotes the mirror without proof of zero data loss, and reports the maximum loss in seconds.
 	Policy string `yaml:"policy"`
 
 	Service service.Config `yaml:"service"`
@@ -136,7 +136,7 @@ const (
 func Default() Config {
 	return Config{
 		Encrypt: encryptTrue,
-		Policy:  PolicyBounded, HealthLevel: LevelSystem,
+		Policy:  PolicyStrict, HealthLevel: LevelSystem,
 		Rescue: RescueConfig{Patience: 10 * time.Second, ReturnAfter: 10 * time.Minute},
 		Target: TargetConfig{Recovery: 5 * time.Minute, Point: 5 * time.Minute},
 	}

@@ -59,14 +59,18 @@ func TestSafetyIsSet(t *testing.T) {
 	a.waitUntil(t, "holds", func(s engine.State) bool { return s.Commits == engine.CommitsHeld })
 }
 
-func TestStrict(t *testing.T) {
+func TestStrictUnlessBoundIsChosen(t *testing.T) {
 	t.Parallel()
 	a, b := startHosts(t)
 	sqlservertest.Mirror(t, []string{"one"}, a.instance, b.instance, nil, partnerTimeout)
-	a.cfg.Policy, b.cfg.Policy = sqlserver.PolicyStrict, sqlserver.PolicyStrict
+	a.cfg.Policy = sqlserver.PolicyBounded
+	a.startEngine(t)
 	b.startEngine(t)
 	if s := b.observeState(t); !s.NeedsRelease || s.LossBound != defaultLease+fenceTime {
-		t.Errorf("strict, before the lease is known: %+v", s)
+		t.Errorf("by default, before the lease is known: %+v", s)
+	}
+	if s := a.observeState(t); s.NeedsRelease || s.LossBound != defaultLease+fenceTime {
+		t.Errorf("bounded, before the lease is known: %+v", s)
 	}
 }
 

@@ -61,6 +61,7 @@ func (s *setup) runSQLServer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.explainPolicy(plan)
 	if !s.dryRun {
 		if err := s.enroll(ctx, c); err != nil {
 			return err
@@ -149,6 +150,9 @@ func (s *setup) planSQLServer(ctx context.Context, c config.Config, i *config.In
 	if _, usage := errors.AsType[tools.UsageError](err); usage {
 		err = cmdio.UsageError(err)
 	}
+	if err == nil && i == nil {
+		plan.Config.Policy = cmp.Or(s.sql.policy, plan.Config.Policy)
+	}
 	return plan, err
 }
 
@@ -167,6 +171,7 @@ func (s *setup) configureSQLServer(plan *tools.Plan) (config.Config, error) {
 		"user": quote(c.User), "password_file": quote(c.PasswordFile),
 		"databases": yamlList(c.Databases), "probe": yamlList(c.Probe), "rescue.spares": yamlList(c.Rescue.Spares),
 		"group": quote(c.Group), "groups": yamlList(c.Groups), "write_lease": c.WriteLease.String(),
+		"policy":       c.Policy,
 		"service.unit": quote(c.Service.Unit), "service.windows_service": quote(c.Service.WindowsService),
 		"configuration_replica_tls.certificate": quote(c.ConfigurationReplicaTLS.Certificate),
 		"configuration_replica":                 quote(c.ConfigurationReplica),

@@ -17,6 +17,7 @@ import (
 type sqlServerFlags struct {
 	tools.Options
 	engine     string
+	policy     string
 	writeLease time.Duration
 
 	names []string // of all of these flags
@@ -42,6 +43,8 @@ func (f *sqlServerFlags) registerFlags(to *pflag.FlagSet) {
 	flags.StringArrayVar(&f.Databases, "database", nil, "a `database` to replicate; repeatable (default: all)")
 	flags.StringArrayVar(&f.Probe, "probe", nil, "a `database` in which the agent tests writes; repeatable")
 	flags.StringArrayVar(&f.Spares, "spare", nil, "a spare witness's `URL`, for sqlserver-rescue; repeatable")
+	flags.StringVar(&f.policy, "policy", "", "mirroring's `policy` for a lost primary: strict waits for an operator, "+
+		"bounded fails over and can lose seconds of commits (default strict)")
 	flags.DurationVar(&f.writeLease, "write-lease", 0, "the group's write lease, 0s for none (default: 30s where the "+
 		"group has one or can be created with one)")
 	flags.StringVar(&f.ConfigurationReplica, "configuration-replica", "", "the `host` (or host:port) of the "+
@@ -78,6 +81,8 @@ func (f *sqlServerFlags) validate() error {
 	case f.engine != "" && f.engine != "sqlserver" && modeOf(f.engine) == 0:
 		return fmt.Errorf("--engine (%q) must be sqlserver, %s, %s or %s; PostgreSQL and MariaDB are found without it",
 			f.engine, config.EngineGroup, config.EngineMirroring, config.EngineRescue)
+	case f.policy != "" && f.policy != sqlserver.PolicyStrict && f.policy != sqlserver.PolicyBounded:
+		return fmt.Errorf("--policy (%q) must be %s or %s", f.policy, sqlserver.PolicyStrict, sqlserver.PolicyBounded)
 	case len(f.WindowsLogins) > 0 && !f.LoginOnly && !f.Windows:
 		return fmt.Errorf("--windows-login %s: an agent on Linux needs a SQL login", f.WindowsLogins[0])
 	case len(f.WindowsLogins) > 0 && (f.Login != "" || f.PasswordFile != ""):
@@ -102,6 +107,7 @@ func (f *sqlServerFlags) conflictsWith(i config.Instance) []string {
 		"--database":      i.Engine != config.EngineGroup && differs(f.Databases, c.Databases),
 		"--probe":         differs(f.Probe, c.Probe),
 		"--spare":         differs(f.Spares, c.Rescue.Spares),
+		"--policy":        f.policy != "" && f.policy != c.Policy,
 		"--write-lease":   f.WriteLease != nil && *f.WriteLease != c.WriteLease,
 		"--configuration-replica": f.ConfigurationReplica != "" &&
 			tools.WithPort(f.ConfigurationReplica, "1433") != c.ConfigurationReplica,

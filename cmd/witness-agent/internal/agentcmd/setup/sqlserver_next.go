@@ -13,6 +13,22 @@ import (
 	"github.com/witnessd/witnessd/internal/sqlserver/installed"
 )
 
+// explainPolicy says what mirroring does when the primary's host is lost, and how to choose otherwise.
+func (s *setup) explainPolicy(plan *tools.Plan) {
+	if plan.Mode != sqlserver.ModeMirroring {
+		return
+	}
+	if plan.Config.Policy == sqlserver.PolicyBounded {
+		s.printLine("policy: bounded. If the primary's host is lost, the mirror takes over by itself. That can lose the\n" +
+			"  commits of the lease plus 0.5 s (3.5 s by default). To wait for an operator instead, set policy: strict\n" +
+			"  on both hosts.")
+		return
+	}
+	s.printLine("policy: strict. SQL Server can commit without its mirror, so if the primary's host is lost, writes stop\n" +
+		"  until it returns or you force a failover. To fail over automatically, and risk the commits of the lease\n" +
+		"  plus 0.5 s (3.5 s by default), pass --policy bounded or set policy: bounded on both hosts.")
+}
+
 // printNextSteps prints the administrator's remaining steps for SQL Server, in order.
 func (s *setup) printNextSteps(c config.Config, plan *tools.Plan, othersPending bool) {
 	s.printLine("remaining steps:")
@@ -87,6 +103,9 @@ func (s *setup) partnerFlags(c config.Config, sql sqlserver.Config) []string {
 	words = appendFlags(words, "--database", sql.Databases)
 	words = appendFlags(words, "--probe", sql.Probe)
 	words = appendFlags(words, "--spare", sql.Rescue.Spares)
+	if sql.Policy == sqlserver.PolicyBounded {
+		words = append(words, "--policy", sql.Policy)
+	}
 	if len(sql.GroupNames()) > 0 {
 		words = append(words, "--write-lease", sql.WriteLease.String())
 	}

@@ -72,12 +72,34 @@ func TestSetupSQLServerPrintsWorkingCommands(t *testing.T) {
 	}
 }
 
+func TestSetupExplainsMirroringPolicy(t *testing.T) {
+	one := stockInstance(t, "sql1")
+	one.Exec(t, "CREATE DATABASE [lis]")
+	run := func(more ...string) (string, error) {
+		return runSetup(t, one, t.TempDir(), append(more,
+			"--engine", config.EngineMirroring, "--host", "sql1", "--witness", "w1", "--partner", "sql2", "--dry-run")...)
+	}
+	partnerIsBounded := regexp.MustCompile(`(?m)^ +witness-agent setup .* --policy bounded`)
+	out, err := run()
+	if err != nil || !strings.Contains(out, "policy: strict. ") || partnerIsBounded.MatchString(out) {
+		t.Errorf("by default: %v\n%s", err, out)
+	}
+	out, err = run("--policy", "bounded")
+	if err != nil || !strings.Contains(out, "policy: bounded. ") || !partnerIsBounded.MatchString(out) {
+		t.Errorf("with the bound: %v\n%s", err, out)
+	}
+	if _, err := run("--policy", "loose"); !cmdio.IsUsageError(err) {
+		t.Errorf("an unknown policy: %v", err)
+	}
+}
+
 func TestSetupSQLServerWritesConfiguration(t *testing.T) {
 	one := stockInstance(t, "sql1")
 	one.Exec(t, `CREATE DATABASE [a "b" #c]`)
 	t.Setenv(tools.AdminPasswordEnv, "fake")
 	s := &setup{path: filepath.Join(t.TempDir(), "agent.yaml"), host: "sql1", witness: []string{"w1"}, partner: "sql2"}
 	s.out, s.sql.Instance, s.sql.engine = &bytes.Buffer{}, one.Address(), config.EngineMirroring
+	s.sql.policy = "bounded"
 	plan, err := s.planSQLServer(t.Context(), config.Config{}, nil)
 	if err == nil {
 		_, err = s.configureSQLServer(plan)
@@ -92,7 +114,7 @@ func TestSetupSQLServerWritesConfiguration(t *testing.T) {
 	got := existing.SQLServer
 	if c.Host != "sql1" || existing.Engine != config.EngineMirroring || existing.Gate.Listen != "" ||
 		!slices.Equal(got.Databases, []string{`a "b" #c`}) || got.ConnectAddress() != one.Address() ||
-		got.PasswordFile != plan.Config.PasswordFile || got.Service.Unit != "mssql-server.service" {
+		got.PasswordFile != plan.Config.PasswordFile || got.Service.Unit != "mssql-server.service" || got.Policy != "bounded" {
 		t.Errorf("wrote %+v", existing)
 	}
 	s.sql.Databases = []string{"other"}

@@ -176,6 +176,9 @@ const (
 	// Trial is the directory in which MariaDB's configuration is tried.
 	// If lost: It is recreated.
 	Trial = ".trial"
+	// TLS has the certificate and key that the agent gives a server without its own, and the other hosts' certificates.
+	// If lost: The next start issues a new certificate, and a standby asks its primary's agent again.
+	TLS = ".tls"
 	// Saving is an unfinished copy of diverged WAL or transactions.
 	// If lost: The originals are still in place.
 	Saving = ".saving"

@@ -327,7 +327,7 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 		OnAsk:     a.postPartnerRequest, OnTurnedAway: a.metrics.CountRejection, OnState: a.logPartnerState,
 		OnStranger: func(partner string) { a.post(notPartner{partner}) }, OnDescribe: compare.DescribeInstance,
 		OnPassword: compare.ReplicationPassword, OnOpen: func(partner string) { a.post(linkOpened{partner}) },
-		OnReadCatalog: compare.ReadCatalog, Clients: clients,
+		OnReadCatalog: compare.ReadCatalog, OnServerCertificate: compare.ServerCertificate, Clients: clients,
 	})
 	a.partners.SetPeers(a.partnerAddresses()) // accept a partner that connects before the first heartbeat
 	a.background.Go(func() { a.exitOnError(ctx, "witness sessions", a.witness.Run(ctx)) })

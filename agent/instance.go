@@ -109,6 +109,9 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
 	password := func(ctx context.Context, host, pair string) (string, error) {
 		return a.partners.Password(ctx, host, pair)
 	}
+	certificate := func(ctx context.Context, host, pair string) ([]byte, error) {
+		return a.partners.ServerCertificate(ctx, host, pair)
+	}
 	unroutedPath := ""
 	if len(a.config.Hooks) > 0 {
 		unroutedPath = filepath.Join(a.config.RunDir, i.name+agentfile.Unrouted)
@@ -129,10 +132,12 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
 	i.health = health.New(health.Options{
 		Engine: i.engine, Clock: a.clock, Log: i.log, Certificate: a.cert, StateDir: a.config.StateDir, File: i.file,
 		Limits: a.config.Sick, Dial: a.opts.Dial, Password: password, Post: post, OnChange: reportNow,
+		ServerCertificate: certificate,
 	})
 	i.operations = operations.New(operations.Options{
 		Host: a.config.Host, Instance: i.name, Engine: i.engine, Observer: i.health, Store: a.store, Clock: a.clock,
 		Log: i.log, Results: a.hooks, Password: password, Post: post, OnChange: reportNow,
+		ServerCertificate: certificate,
 		ReadCatalog: func(ctx context.Context, host, pair string, request []byte) ([]byte, error) {
 			return a.partners.ReadCatalog(ctx, host, pair, request)
 		},

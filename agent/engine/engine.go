@@ -158,6 +158,10 @@ type Peer struct {
 	// ReadCatalog sends a request to the partner's [CatalogReader]. It returns [errors.ErrUnsupported] if that agent is of
 	// an earlier release. It is nil if there is no agent to ask, and stays usable after the call that it is passed to.
 	ReadCatalog func(ctx context.Context, request []byte) ([]byte, error)
+	// Certificate fetches the result of the partner's [CertificateProvider]. It returns [errors.ErrUnsupported] if that
+	// agent is of an earlier release. It is nil if there is no agent to ask, and stays usable after the call that it is
+	// passed to. Calls count against the rate limit of the agents' link.
+	Certificate func(ctx context.Context) ([]byte, error)
 	// BeforeStop, if not nil, is called by HandOver after all preparation, just before client sessions are terminated. An
 	// error aborts the handover and the database keeps running. An engine that does not call it is assumed to
 	// terminate sessions immediately.
@@ -360,6 +364,13 @@ type PasswordProvider interface {
 	// Password returns the replication password for the partner's instance (host:port), which is also valid here, or ""
 	// if there is none. It never waits for the instance. Only the partner's engine receives the result.
 	Password(partner string) string
+}
+
+// CertificateProvider is an engine whose standbys verify their primary by a certificate that its agent sends them.
+type CertificateProvider interface {
+	// ServerCertificate returns the PEM certificates by which a standby verifies this server as it runs now, the
+	// server's own first. They are empty only if it is known to run without TLS. It may be called at any time.
+	ServerCertificate(ctx context.Context) ([]byte, error)
 }
 
 // CatalogReader is an engine whose repaired standbys compare their catalog with the primary's.

@@ -60,6 +60,7 @@ func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper, clie
 		},
 		OnState: h.states.add, OnStranger: h.strangers.add, OnTurnedAway: h.rejections.add, OnDescribe: h.description,
 		OnPassword: func(partner, pair string) string { return partner + " of " + pair }, OnReadCatalog: readCatalog,
+		OnServerCertificate: serverCertificate,
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	listener := n.listen(h.address)

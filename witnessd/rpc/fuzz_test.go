@@ -243,8 +243,9 @@ var elsewhere = map[string]string{
 	"PartnerService.Describe": "FuzzCalls in agent/link",
 	"PartnerService.Password": "FuzzCalls in agent/link",
 
-	"PartnerService.ReadCatalog":  "FuzzCalls in agent/link",
-	"PartnerService.WatchClients": "FuzzClients in agent/link",
+	"PartnerService.ReadCatalog":       "FuzzCalls in agent/link",
+	"PartnerService.ServerCertificate": "FuzzCalls in agent/link",
+	"PartnerService.WatchClients":      "FuzzClients in agent/link",
 }
 
 // TestEveryMethodIsFuzzed fails when a method is added to the schema and to no target.

@@ -30,6 +30,8 @@ type Options struct {
 	Dial dialFunc
 	// Password fetches the replication password from a partner's agent.
 	Password passwordFunc
+	// ServerCertificate fetches the certificates of a partner's database from its agent.
+	ServerCertificate func(ctx context.Context, host, pair string) ([]byte, error)
 	// Post sends an event to the loop.
 	Post func(hold.Event)
 	// OnChange is called from the background when there is something new to report.
@@ -73,7 +75,7 @@ type Monitor struct {
 func New(o Options) *Monitor {
 	m := &Monitor{
 		o: o, beats: make(chan struct{}, 1), paired: make(chan struct{}, 1),
-		reach: newPartnerProbe(o.Engine, o.Dial, o.Password, o.OnChange), host: newHostSampler(o, o.Limits),
+		reach: newPartnerProbe(o), host: newHostSampler(o, o.Limits),
 	}
 	m.disk = &stateDisk{
 		dir: o.StateDir, checkSave: o.File.CheckSave, checkSync: o.File.CheckSync, spawn: m.running.Go, clock: o.Clock,

@@ -72,16 +72,17 @@ type (
 )
 
 // newPartnerProbe logs in as a mirror would if the engine can, and otherwise only opens a connection.
-func newPartnerProbe(eng engine.Engine, open dialFunc, password passwordFunc, changed func()) *partnerProbe {
-	r := &partnerProbe{changed: changed, wake: make(chan struct{}, 1)}
+func newPartnerProbe(o Options) *partnerProbe {
+	r := &partnerProbe{changed: o.OnChange, wake: make(chan struct{}, 1)}
 	r.probe = func(ctx context.Context, t reachTarget) error {
-		prober, ok := eng.(engine.Prober)
+		prober, ok := o.Engine.(engine.Prober)
 		if !ok {
-			return probePort(ctx, open, t.peer.ServiceAddress)
+			return probePort(ctx, o.Dial, t.peer.ServiceAddress)
 		}
 		return prober.ProbePartner(ctx, engine.Peer{
 			Pair: t.pair, Host: t.peer.Host, Address: t.peer.ServiceAddress, SystemID: t.peer.SystemID,
-			Password: func(ctx context.Context) (string, error) { return password(ctx, t.peer.Host, t.pair) },
+			Password:    func(ctx context.Context) (string, error) { return o.Password(ctx, t.peer.Host, t.pair) },
+			Certificate: func(ctx context.Context) ([]byte, error) { return o.ServerCertificate(ctx, t.peer.Host, t.pair) },
 		})
 	}
 	return r

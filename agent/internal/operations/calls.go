@@ -143,6 +143,7 @@ func (r *Runner) Begin(ctx context.Context, s *hold.State, do hold.Do, handOver 
 		ReadCatalog: func(ctx context.Context, request []byte) ([]byte, error) {
 			return r.o.ReadCatalog(ctx, do.Peer.Host, pair, request)
 		},
+		Certificate: func(ctx context.Context) ([]byte, error) { return r.o.ServerCertificate(ctx, do.Peer.Host, pair) },
 	}
 	peer.OnSaving, peer.OnDiverged = r.saved.newCallbacks(&s.File)
 	r.next <- operation{

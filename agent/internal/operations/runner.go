@@ -40,6 +40,8 @@ type Options struct {
 	Password func(ctx context.Context, host, pair string) (string, error)
 	// ReadCatalog passes a request to a partner's engine; see [engine.Peer].
 	ReadCatalog func(ctx context.Context, host, pair string, request []byte) ([]byte, error)
+	// ServerCertificate fetches the certificates of a partner's database from its agent; see [engine.Peer].
+	ServerCertificate func(ctx context.Context, host, pair string) ([]byte, error)
 	// Post sends an event to the loop.
 	Post func(hold.Event)
 	// OnRescue is called from the background with a step that the loop must pass to RecordRescue.

@@ -2,6 +2,7 @@ package upkeep
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -95,6 +96,16 @@ func (x *Comparer) ReplicationPassword(partner, pair string) string {
 		return k.Password(peer.ServiceAddress)
 	}
 	return ""
+}
+
+// ServerCertificate returns the certificates by which a partner verifies the database of the pair that they share.
+func (x *Comparer) ServerCertificate(ctx context.Context, partner, pair string) ([]byte, error) {
+	shared, _ := x.findShared(partner, pair)
+	provider, ok := shared.(engine.CertificateProvider)
+	if !ok {
+		return nil, errors.New("it has no instance in that pair that provides one")
+	}
+	return provider.ServerCertificate(ctx)
 }
 
 // findShared returns the engine (nil if none) and the peer of the pair shared with partner. An empty partner is

@@ -48,6 +48,12 @@ func FuzzCalls(f *testing.F) {
 		default:
 			t.Fatalf("%v: the request for the catalog is answered with %v", m, err)
 		}
+		_, err = client.ServerCertificate(t.Context(), &witnessv1.ServerCertificateRequest{Pair: m.GetPair()})
+		switch status.Code(err) {
+		case codes.Unimplemented, codes.InvalidArgument, codes.ResourceExhausted:
+		default:
+			t.Fatalf("%v: the request for the certificate is answered with %v", m, err)
+		}
 	})
 }
 

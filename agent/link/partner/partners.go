@@ -46,6 +46,9 @@ type Options struct {
 	// OnReadCatalog answers a partner's ReadCatalog, and must return when ctx is canceled. partner is empty if
 	// unauthenticated. May be nil.
 	OnReadCatalog func(ctx context.Context, partner, pair string, request []byte) ([]byte, error)
+	// OnServerCertificate answers a partner's ServerCertificate, and must return when ctx is canceled. partner is empty
+	// if unauthenticated. May be nil.
+	OnServerCertificate func(ctx context.Context, partner, pair string) ([]byte, error)
 	// OnState is called when a link's state changes. Node is the partner host, and Endpoint is its address. A link
 	// is up after its first response. May be nil.
 	OnState func(wire.SessionState)

@@ -806,6 +806,98 @@ func (x *ReadCatalogResponse) GetResponse() []byte {
 	return nil
 }
 
+// ServerCertificateRequest selects a database server.
+type ServerCertificateRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair's id.
+	Pair          string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServerCertificateRequest) Reset() {
+	*x = ServerCertificateRequest{}
+	mi := &file_witness_v1_partner_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServerCertificateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServerCertificateRequest) ProtoMessage() {}
+
+func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_partner_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
+func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ServerCertificateRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+// ServerCertificateResponse contains no key.
+type ServerCertificateResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In PEM, the server's own first. Empty: the server runs without TLS.
+	Certificates  []byte `protobuf:"bytes,1,opt,name=certificates,proto3" json:"certificates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServerCertificateResponse) Reset() {
+	*x = ServerCertificateResponse{}
+	mi := &file_witness_v1_partner_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServerCertificateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServerCertificateResponse) ProtoMessage() {}
+
+func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_partner_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
+func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ServerCertificateResponse) GetCertificates() []byte {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
 // WatchClientsRequest covers all pairs that the two hosts share.
 type WatchClientsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -815,7 +907,7 @@ type WatchClientsRequest struct {
 
 func (x *WatchClientsRequest) Reset() {
 	*x = WatchClientsRequest{}
-	mi := &file_witness_v1_partner_proto_msgTypes[9]
+	mi := &file_witness_v1_partner_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +919,7 @@ func (x *WatchClientsRequest) String() string {
 func (*WatchClientsRequest) ProtoMessage() {}
 
 func (x *WatchClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_partner_proto_msgTypes[9]
+	mi := &file_witness_v1_partner_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +932,7 @@ func (x *WatchClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClientsRequest.ProtoReflect.Descriptor instead.
 func (*WatchClientsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_partner_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{11}
 }
 
 // WatchClientsResponse replaces the list of one pair's connections.
@@ -856,7 +948,7 @@ type WatchClientsResponse struct {
 
 func (x *WatchClientsResponse) Reset() {
 	*x = WatchClientsResponse{}
-	mi := &file_witness_v1_partner_proto_msgTypes[10]
+	mi := &file_witness_v1_partner_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -868,7 +960,7 @@ func (x *WatchClientsResponse) String() string {
 func (*WatchClientsResponse) ProtoMessage() {}
 
 func (x *WatchClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_partner_proto_msgTypes[10]
+	mi := &file_witness_v1_partner_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -881,7 +973,7 @@ func (x *WatchClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClientsResponse.ProtoReflect.Descriptor instead.
 func (*WatchClientsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_partner_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WatchClientsResponse) GetPair() string {
@@ -915,7 +1007,7 @@ type ClientConnections struct {
 
 func (x *ClientConnections) Reset() {
 	*x = ClientConnections{}
-	mi := &file_witness_v1_partner_proto_msgTypes[11]
+	mi := &file_witness_v1_partner_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -927,7 +1019,7 @@ func (x *ClientConnections) String() string {
 func (*ClientConnections) ProtoMessage() {}
 
 func (x *ClientConnections) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_partner_proto_msgTypes[11]
+	mi := &file_witness_v1_partner_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -940,7 +1032,7 @@ func (x *ClientConnections) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientConnections.ProtoReflect.Descriptor instead.
 func (*ClientConnections) Descriptor() ([]byte, []int) {
-	return file_witness_v1_partner_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClientConnections) GetServerAddress() []byte {
@@ -1039,7 +1131,11 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\fR\arequest\"1\n" +
 	"\x13ReadCatalogResponse\x12\x1a\n" +
-	"\bresponse\x18\x01 \x01(\fR\bresponse\"\x15\n" +
+	"\bresponse\x18\x01 \x01(\fR\bresponse\".\n" +
+	"\x18ServerCertificateRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\"?\n" +
+	"\x19ServerCertificateResponse\x12\"\n" +
+	"\fcertificates\x18\x01 \x01(\fR\fcertificates\"\x15\n" +
 	"\x13WatchClientsRequest\"c\n" +
 	"\x14WatchClientsResponse\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x127\n" +
@@ -1049,12 +1145,13 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\vserver_port\x18\x02 \x01(\rR\n" +
 	"serverPort\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\fR\rclientAddress\x12!\n" +
-	"\fclient_ports\x18\x04 \x03(\rR\vclientPorts2\x82\x03\n" +
+	"\fclient_ports\x18\x04 \x03(\rR\vclientPorts2\xe4\x03\n" +
 	"\x0ePartnerService\x12=\n" +
 	"\x04Link\x12\x17.witness.v1.LinkRequest\x1a\x18.witness.v1.LinkResponse(\x010\x01\x12E\n" +
 	"\bDescribe\x12\x1b.witness.v1.DescribeRequest\x1a\x1c.witness.v1.DescribeResponse\x12E\n" +
 	"\bPassword\x12\x1b.witness.v1.PasswordRequest\x1a\x1c.witness.v1.PasswordResponse\x12N\n" +
-	"\vReadCatalog\x12\x1e.witness.v1.ReadCatalogRequest\x1a\x1f.witness.v1.ReadCatalogResponse\x12S\n" +
+	"\vReadCatalog\x12\x1e.witness.v1.ReadCatalogRequest\x1a\x1f.witness.v1.ReadCatalogResponse\x12`\n" +
+	"\x11ServerCertificate\x12$.witness.v1.ServerCertificateRequest\x1a%.witness.v1.ServerCertificateResponse\x12S\n" +
 	"\fWatchClients\x12\x1f.witness.v1.WatchClientsRequest\x1a .witness.v1.WatchClientsResponse0\x01B\xa4\x01\n" +
 	"\x0ecom.witness.v1B\fPartnerProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +
@@ -1072,49 +1169,53 @@ func file_witness_v1_partner_proto_rawDescGZIP() []byte {
 	return file_witness_v1_partner_proto_rawDescData
 }
 
-var file_witness_v1_partner_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_witness_v1_partner_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_witness_v1_partner_proto_goTypes = []any{
-	(*LinkRequest)(nil),          // 0: witness.v1.LinkRequest
-	(*LinkResponse)(nil),         // 1: witness.v1.LinkResponse
-	(*PartnerSays)(nil),          // 2: witness.v1.PartnerSays
-	(*DescribeRequest)(nil),      // 3: witness.v1.DescribeRequest
-	(*DescribeResponse)(nil),     // 4: witness.v1.DescribeResponse
-	(*PasswordRequest)(nil),      // 5: witness.v1.PasswordRequest
-	(*PasswordResponse)(nil),     // 6: witness.v1.PasswordResponse
-	(*ReadCatalogRequest)(nil),   // 7: witness.v1.ReadCatalogRequest
-	(*ReadCatalogResponse)(nil),  // 8: witness.v1.ReadCatalogResponse
-	(*WatchClientsRequest)(nil),  // 9: witness.v1.WatchClientsRequest
-	(*WatchClientsResponse)(nil), // 10: witness.v1.WatchClientsResponse
-	(*ClientConnections)(nil),    // 11: witness.v1.ClientConnections
-	(*durationpb.Duration)(nil),  // 12: google.protobuf.Duration
-	(*EngineState)(nil),          // 13: witness.v1.EngineState
-	(*DataMarks)(nil),            // 14: witness.v1.DataMarks
-	(*HostHealth)(nil),           // 15: witness.v1.HostHealth
+	(*LinkRequest)(nil),               // 0: witness.v1.LinkRequest
+	(*LinkResponse)(nil),              // 1: witness.v1.LinkResponse
+	(*PartnerSays)(nil),               // 2: witness.v1.PartnerSays
+	(*DescribeRequest)(nil),           // 3: witness.v1.DescribeRequest
+	(*DescribeResponse)(nil),          // 4: witness.v1.DescribeResponse
+	(*PasswordRequest)(nil),           // 5: witness.v1.PasswordRequest
+	(*PasswordResponse)(nil),          // 6: witness.v1.PasswordResponse
+	(*ReadCatalogRequest)(nil),        // 7: witness.v1.ReadCatalogRequest
+	(*ReadCatalogResponse)(nil),       // 8: witness.v1.ReadCatalogResponse
+	(*ServerCertificateRequest)(nil),  // 9: witness.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil), // 10: witness.v1.ServerCertificateResponse
+	(*WatchClientsRequest)(nil),       // 11: witness.v1.WatchClientsRequest
+	(*WatchClientsResponse)(nil),      // 12: witness.v1.WatchClientsResponse
+	(*ClientConnections)(nil),         // 13: witness.v1.ClientConnections
+	(*durationpb.Duration)(nil),       // 14: google.protobuf.Duration
+	(*EngineState)(nil),               // 15: witness.v1.EngineState
+	(*DataMarks)(nil),                 // 16: witness.v1.DataMarks
+	(*HostHealth)(nil),                // 17: witness.v1.HostHealth
 }
 var file_witness_v1_partner_proto_depIdxs = []int32{
 	2,  // 0: witness.v1.LinkRequest.pairs:type_name -> witness.v1.PartnerSays
 	2,  // 1: witness.v1.LinkResponse.pairs:type_name -> witness.v1.PartnerSays
-	12, // 2: witness.v1.PartnerSays.longest_lease:type_name -> google.protobuf.Duration
-	12, // 3: witness.v1.PartnerSays.lease:type_name -> google.protobuf.Duration
-	13, // 4: witness.v1.PartnerSays.engine:type_name -> witness.v1.EngineState
-	12, // 5: witness.v1.PartnerSays.incumbent_age:type_name -> google.protobuf.Duration
-	12, // 6: witness.v1.PartnerSays.site_lease:type_name -> google.protobuf.Duration
-	12, // 7: witness.v1.PartnerSays.engine_age:type_name -> google.protobuf.Duration
-	14, // 8: witness.v1.PartnerSays.marks:type_name -> witness.v1.DataMarks
-	15, // 9: witness.v1.PartnerSays.health:type_name -> witness.v1.HostHealth
-	11, // 10: witness.v1.WatchClientsResponse.clients:type_name -> witness.v1.ClientConnections
+	14, // 2: witness.v1.PartnerSays.longest_lease:type_name -> google.protobuf.Duration
+	14, // 3: witness.v1.PartnerSays.lease:type_name -> google.protobuf.Duration
+	15, // 4: witness.v1.PartnerSays.engine:type_name -> witness.v1.EngineState
+	14, // 5: witness.v1.PartnerSays.incumbent_age:type_name -> google.protobuf.Duration
+	14, // 6: witness.v1.PartnerSays.site_lease:type_name -> google.protobuf.Duration
+	14, // 7: witness.v1.PartnerSays.engine_age:type_name -> google.protobuf.Duration
+	16, // 8: witness.v1.PartnerSays.marks:type_name -> witness.v1.DataMarks
+	17, // 9: witness.v1.PartnerSays.health:type_name -> witness.v1.HostHealth
+	13, // 10: witness.v1.WatchClientsResponse.clients:type_name -> witness.v1.ClientConnections
 	0,  // 11: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
 	3,  // 12: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
 	5,  // 13: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
 	7,  // 14: witness.v1.PartnerService.ReadCatalog:input_type -> witness.v1.ReadCatalogRequest
-	9,  // 15: witness.v1.PartnerService.WatchClients:input_type -> witness.v1.WatchClientsRequest
-	1,  // 16: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
-	4,  // 17: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
-	6,  // 18: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
-	8,  // 19: witness.v1.PartnerService.ReadCatalog:output_type -> witness.v1.ReadCatalogResponse
-	10, // 20: witness.v1.PartnerService.WatchClients:output_type -> witness.v1.WatchClientsResponse
-	16, // [16:21] is the sub-list for method output_type
-	11, // [11:16] is the sub-list for method input_type
+	9,  // 15: witness.v1.PartnerService.ServerCertificate:input_type -> witness.v1.ServerCertificateRequest
+	11, // 16: witness.v1.PartnerService.WatchClients:input_type -> witness.v1.WatchClientsRequest
+	1,  // 17: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
+	4,  // 18: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
+	6,  // 19: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
+	8,  // 20: witness.v1.PartnerService.ReadCatalog:output_type -> witness.v1.ReadCatalogResponse
+	10, // 21: witness.v1.PartnerService.ServerCertificate:output_type -> witness.v1.ServerCertificateResponse
+	12, // 22: witness.v1.PartnerService.WatchClients:output_type -> witness.v1.WatchClientsResponse
+	17, // [17:23] is the sub-list for method output_type
+	11, // [11:17] is the sub-list for method input_type
 	11, // [11:11] is the sub-list for extension type_name
 	11, // [11:11] is the sub-list for extension extendee
 	0,  // [0:11] is the sub-list for field type_name
@@ -1133,7 +1234,7 @@ func file_witness_v1_partner_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_partner_proto_rawDesc), len(file_witness_v1_partner_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

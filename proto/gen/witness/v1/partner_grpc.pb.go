@@ -19,11 +19,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	PartnerService_Link_FullMethodName         = "/witness.v1.PartnerService/Link"
-	PartnerService_Describe_FullMethodName     = "/witness.v1.PartnerService/Describe"
-	PartnerService_Password_FullMethodName     = "/witness.v1.PartnerService/Password"
-	PartnerService_ReadCatalog_FullMethodName  = "/witness.v1.PartnerService/ReadCatalog"
-	PartnerService_WatchClients_FullMethodName = "/witness.v1.PartnerService/WatchClients"
+	PartnerService_Link_FullMethodName              = "/witness.v1.PartnerService/Link"
+	PartnerService_Describe_FullMethodName          = "/witness.v1.PartnerService/Describe"
+	PartnerService_Password_FullMethodName          = "/witness.v1.PartnerService/Password"
+	PartnerService_ReadCatalog_FullMethodName       = "/witness.v1.PartnerService/ReadCatalog"
+	PartnerService_ServerCertificate_FullMethodName = "/witness.v1.PartnerService/ServerCertificate"
+	PartnerService_WatchClients_FullMethodName      = "/witness.v1.PartnerService/WatchClients"
 )
 
 // PartnerServiceClient is the client API for PartnerService service.
@@ -43,6 +44,9 @@ type PartnerServiceClient interface {
 	// ReadCatalog returns the names and checksums of the objects in this host's database, so that a repaired standby can
 	// compare its own. Agents of earlier releases do not implement it.
 	ReadCatalog(ctx context.Context, in *ReadCatalogRequest, opts ...grpc.CallOption) (*ReadCatalogResponse, error)
+	// ServerCertificate returns the certificates by which a standby verifies this host's database. Agents of earlier
+	// releases do not implement it.
+	ServerCertificate(ctx context.Context, in *ServerCertificateRequest, opts ...grpc.CallOption) (*ServerCertificateResponse, error)
 	// WatchClients reports the TCP connections to the virtual addresses that this host has for pairs with the caller, and
 	// again when they change. The caller ends them if it takes over. Agents of earlier releases do not implement it.
 	WatchClients(ctx context.Context, in *WatchClientsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClientsResponse], error)
@@ -99,6 +103,16 @@ func (c *partnerServiceClient) ReadCatalog(ctx context.Context, in *ReadCatalogR
 	return out, nil
 }
 
+func (c *partnerServiceClient) ServerCertificate(ctx context.Context, in *ServerCertificateRequest, opts ...grpc.CallOption) (*ServerCertificateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ServerCertificateResponse)
+	err := c.cc.Invoke(ctx, PartnerService_ServerCertificate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *partnerServiceClient) WatchClients(ctx context.Context, in *WatchClientsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClientsResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &PartnerService_ServiceDesc.Streams[1], PartnerService_WatchClients_FullMethodName, cOpts...)
@@ -135,6 +149,9 @@ type PartnerServiceServer interface {
 	// ReadCatalog returns the names and checksums of the objects in this host's database, so that a repaired standby can
 	// compare its own. Agents of earlier releases do not implement it.
 	ReadCatalog(context.Context, *ReadCatalogRequest) (*ReadCatalogResponse, error)
+	// ServerCertificate returns the certificates by which a standby verifies this host's database. Agents of earlier
+	// releases do not implement it.
+	ServerCertificate(context.Context, *ServerCertificateRequest) (*ServerCertificateResponse, error)
 	// WatchClients reports the TCP connections to the virtual addresses that this host has for pairs with the caller, and
 	// again when they change. The caller ends them if it takes over. Agents of earlier releases do not implement it.
 	WatchClients(*WatchClientsRequest, grpc.ServerStreamingServer[WatchClientsResponse]) error
@@ -159,6 +176,9 @@ func (UnimplementedPartnerServiceServer) Password(context.Context, *PasswordRequ
 }
 func (UnimplementedPartnerServiceServer) ReadCatalog(context.Context, *ReadCatalogRequest) (*ReadCatalogResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadCatalog not implemented")
+}
+func (UnimplementedPartnerServiceServer) ServerCertificate(context.Context, *ServerCertificateRequest) (*ServerCertificateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ServerCertificate not implemented")
 }
 func (UnimplementedPartnerServiceServer) WatchClients(*WatchClientsRequest, grpc.ServerStreamingServer[WatchClientsResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchClients not implemented")
@@ -245,6 +265,24 @@ func _PartnerService_ReadCatalog_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PartnerService_ServerCertificate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ServerCertificateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PartnerServiceServer).ServerCertificate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PartnerService_ServerCertificate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PartnerServiceServer).ServerCertificate(ctx, req.(*ServerCertificateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _PartnerService_WatchClients_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(WatchClientsRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -274,6 +312,10 @@ var PartnerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadCatalog",
 			Handler:    _PartnerService_ReadCatalog_Handler,
+		},
+		{
+			MethodName: "ServerCertificate",
+			Handler:    _PartnerService_ServerCertificate_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

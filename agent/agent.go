@@ -17,6 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
@@ -54,9 +55,8 @@ type Options struct {
 	Identity *identity.Keeper
 	Version  string
 	Logger   *slog.Logger
-	// StartGuard starts a watchdog process that runs [deadman.Guard] with the same configuration, on hosts without
-	// a stronger fence (Windows). May be nil.
-	StartGuard func() error
+	// StartGuard provides the watchdog process. If it is nil, there is none.
+	StartGuard deadman.StartFunc
 	// Control makes the agent listen for [BreakGlass].
 	Control bool
 }
@@ -284,9 +284,6 @@ func (a *Agent) logStartup(ctx context.Context) {
 	a.log.InfoContext(ctx, "agent started", "host", a.config.Host, "instances", len(a.instances), "start", a.start)
 	for _, i := range a.instances {
 		level, note := i.fences.Level(&i.state)
-		if level == fence.LevelEngine {
-			note = "a killed or frozen agent does not fence at this level; " + note
-		}
 		i.log.InfoContext(ctx, "fence level", "fence", string(level), "note", note)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -19,13 +18,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// RecoverOptions select what [Recover] does. Without Alone and Backup it changes addresses if the configuration
-// differs from the Raft log or if it has done so before, and otherwise acts as with Alone.
+// RecoverOptions select what [Recover] does. Without Alone and Backup it only changes addresses.
 type RecoverOptions struct {
 	// Alone makes this node the only one of a new witness.
 	Alone bool
-	// Addresses refuses to make a new witness if no address has changed.
-	Addresses bool
 	// Backup is a new file for a backup of the node's data. Nothing else is done.
 	Backup string
 	// Generation is that of [Restore].
@@ -57,10 +53,6 @@ type Recovered struct {
 	Kept        string             // the directory with the former files
 	Clusters    int
 }
-
-// addressesFile marks a directory whose addresses Recover has changed. That procedure is run on every node and may be
-// repeated, so from then on only Alone makes a new witness.
-const addressesFile = "recovery-addresses"
 
 // recovery is one run of Recover on an open directory.
 type recovery struct {
@@ -94,11 +86,12 @@ func Recover(ctx context.Context, c Config, o RecoverOptions) (Recovered, error)
 	switch {
 	case o.Backup != "":
 		r.result.Action, err = RecoveryBackup, r.writeBackup()
-	case !o.Alone && (changed || r.hasChangedAddressesBefore()):
+	case !o.Alone && changed:
 		r.result.Action, r.result.Members, err = RecoveryAddresses, members, r.setAddresses(members)
-	case o.Addresses:
-		err = errors.New("the configuration has the same Raft addresses as the stored data, so nothing was changed: " +
-			"update nodes, listen and advertise in it, and repeat")
+	case !o.Alone:
+		err = errors.New("the stored Raft addresses are those of the configuration, so nothing was changed. To change " +
+			"them, update nodes, listen and advertise, and repeat; if only API addresses have changed, start the nodes " +
+			"and run witnessctl node add --moved. If the other nodes are permanently lost, use --alone")
 	case len(members) == 1 && !changed && o.Generation == 0:
 		r.result.Action, err = RecoveryNotNeeded, c.CheckRecovery()
 	default:
@@ -142,11 +135,6 @@ func (r *recovery) configuredMembers() (members []raftstore.Server, changed bool
 	return members, changed
 }
 
-func (r *recovery) hasChangedAddressesBefore() bool {
-	_, err := os.Stat(filepath.Join(r.config.DataDir, addressesFile))
-	return !errors.Is(err, fs.ErrNotExist)
-}
-
 func (r *recovery) setAddresses(members []raftstore.Server) error {
 	addresses, owners := map[string]string{}, map[string]string{}
 	for _, m := range members {
@@ -155,9 +143,6 @@ func (r *recovery) setAddresses(members []raftstore.Server) error {
 				"in the configuration, or use --alone if the others are lost", other, m.ID, m.Address)
 		}
 		addresses[m.ID], owners[m.Address] = m.Address, m.ID
-	}
-	if err := raftstore.WriteFile(filepath.Join(r.config.DataDir, addressesFile), nil); err != nil {
-		return fmt.Errorf("write to the data directory: %w", err)
 	}
 	return r.stopped.SetAddresses(addresses)
 }
@@ -179,12 +164,6 @@ func (r *recovery) startAlone(ctx context.Context) error {
 // checkOthersAreGone refuses to make a second witness beside nodes that still run.
 func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 	c := r.config
-	for _, stored := range r.state.Nodes() {
-		if n, ok := c.configuredNode(stored.ID); ok && n.APIAddress != stored.APIAddress && !r.options.Alone {
-			return fmt.Errorf("only API addresses have changed (%s), which needs no recovery: start the nodes, then run "+
-				"witnessctl node add --moved for each. If the other nodes are permanently lost, use --alone", n.ID)
-		}
-	}
 	probe, nodes := nodeProbe{dial: r.options.DialAPI}, slices.Concat(r.state.Nodes(), c.configuredNodes())
 	if probe.dial == nil {
 		names := resolveNodes(ctx, c.DataDir, nodes)
@@ -203,9 +182,9 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 	if err := r.checkAnswers(answers); err != nil {
 		return err
 	}
-	if unclear != nil && !r.options.Alone {
-		return fmt.Errorf("other nodes may still run, so nothing was changed: their ports accept connections, but calls "+
-			"fail. Check the certificates; if they are not nodes of this witness, use --alone\n%w", unclear)
+	if unclear != nil && r.options.Log != nil {
+		r.options.Log.WarnContext(ctx, "other nodes may still run: their ports accept connections, but calls fail. "+
+			"Stop them before you start this node", "error", unclear)
 	}
 	return ctx.Err() // an interrupted probe proves nothing
 }

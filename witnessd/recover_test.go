@@ -2,6 +2,7 @@ package witnessd_test
 
 import (
 	"bytes"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -53,7 +54,7 @@ func (d *onDisk) recover(c witnessd.Config, o witnessd.RecoverOptions) (witnessd
 
 func (d *onDisk) mustRecover(c witnessd.Config, want witnessd.RecoveryAction) witnessd.Recovered {
 	d.t.Helper()
-	got, err := d.recover(c, witnessd.RecoverOptions{})
+	got, err := d.recover(c, witnessd.RecoverOptions{Alone: want != witnessd.RecoveryAddresses})
 	if err != nil || got.Action != want || got.Pairs != 1 {
 		d.t.Fatalf("recover %s: %+v, %v; want action %d", c.Node, got, err, want)
 	}
@@ -62,8 +63,17 @@ func (d *onDisk) mustRecover(c witnessd.Config, want witnessd.RecoveryAction) wi
 
 func (d *onDisk) mustRefuse(id, want string) {
 	d.t.Helper()
-	if _, err := d.recover(d.configOf(id), witnessd.RecoverOptions{}); err == nil || !strings.Contains(err.Error(), want) {
+	_, err := d.recover(d.configOf(id), witnessd.RecoverOptions{Alone: true})
+	if err == nil || !strings.Contains(err.Error(), want) {
 		d.t.Fatalf("recover %s: %v, want %q", id, err, want)
+	}
+}
+
+// mustChangeNothing recovers without a flag where no address differs.
+func (d *onDisk) mustChangeNothing(c witnessd.Config) {
+	d.t.Helper()
+	if _, err := d.recover(c, witnessd.RecoverOptions{}); err == nil || !strings.Contains(err.Error(), "use --alone") {
+		d.t.Fatalf("recover %s: %v", c.Node, err)
 	}
 }
 
@@ -79,12 +89,6 @@ func TestRecoverAfterTwoNodesAreLost(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		d.mustRefuse("n1", "other nodes still run (n3)")
 		d.stop("n3")
-		mute, err := d.net.Host("n3").Listen(7401)
-		if err != nil {
-			t.Fatal(err)
-		}
-		d.mustRefuse("n1", "calls fail")
-		_ = mute.Close()
 		d.a.leave()
 		d.b.leave()
 
@@ -162,7 +166,7 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 						c.Nodes[i].Raft, c.Nodes[i].API = "new-"+n.Raft, "new-"+n.API
 					}
 					d.mustRecover(c, witnessd.RecoveryAddresses)
-					d.mustRecover(c, witnessd.RecoveryAddresses) // repeating it creates no new witness
+					d.mustChangeNothing(c) // repeating it creates no new witness
 					d.run("new-"+id, c)
 					configs = append(configs, c)
 				}
@@ -180,7 +184,7 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 				}
 				d.stopAll()
 				for _, c := range configs { // not even after the nodes have run
-					d.mustRecover(c, witnessd.RecoveryAddresses)
+					d.mustChangeNothing(c)
 				}
 			})
 		})
@@ -193,16 +197,31 @@ func TestRecoverWithAnUneditedConfiguration(t *testing.T) {
 		d := newOnDisk(t)
 		d.stopAll()
 		c, second := d.configOf("n1"), d.configOf("n2")
-		_, err := d.recover(c, witnessd.RecoverOptions{Addresses: true})
-		if err == nil || !strings.Contains(err.Error(), "same Raft addresses") {
-			t.Fatalf("with Addresses: %v", err)
-		}
+		d.mustChangeNothing(c)
 		c.DataDir = d.mustRecover(c, witnessd.RecoveryAlone).Kept // the former files undo the recovery
 		d.ids = []string{"n1", "n2"}
 		d.run("n1", c)
 		d.run("n2", second)
 		if p := d.getPair(d.waitLeader()); p.GetRevision()>>40 != 0 {
 			t.Errorf("not the former witness: %v", p)
+		}
+	})
+}
+
+func TestRecoverWarnsOfANodeThatMayRun(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := newOnDisk(t)
+		d.stopAll()
+		mute, err := d.net.Host("n3").Listen(7401)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer mute.Close()
+		var log bytes.Buffer
+		_, err = d.recover(d.configOf("n1"), witnessd.RecoverOptions{Alone: true, Log: slog.New(slog.NewTextHandler(&log, nil))})
+		if err != nil || !strings.Contains(log.String(), "n3 at n3:7401") {
+			t.Errorf("got %v, and the log\n%s", err, &log)
 		}
 	})
 }

@@ -17,15 +17,13 @@ const recoverHelp = `Rebuild a working witness from this node's data when no lea
 Stop the node first, and run this command as the node's user. It deletes no data, and can be repeated if it is
 interrupted. It has three modes:
 
-Addresses have changed: update "nodes", "listen" and "advertise" in every node's configuration, run this command on
-EVERY node, and start them. The witness keeps its identity and loses nothing. This mode applies if a member's configured
-Raft address differs from the stored one, and on every later run without --alone. Add --addresses, so that a
-configuration that you forgot to update is refused instead of selecting the next mode.
+Without a flag, it only changes addresses. Update "nodes", "listen" and "advertise" in every node's configuration, run
+this command on EVERY node, and start them. The witness keeps its identity and loses nothing.
 
-A majority of the nodes is permanently lost: run this command on ONE surviving node and start it. It becomes the only
-node of a new witness; add others with "witnessctl node add". This mode applies with --alone, or if no address was ever
-changed. It is refused while another node is reachable. The node may have missed the latest changes, so, as after a
-restore, the witness makes no decision for a pair until both agents have reported and one lease period has passed.
+--alone is for a majority of the nodes that is permanently lost. Run it on ONE surviving node and start that. It becomes
+the only node of a new witness; add others with "witnessctl node add". This is refused while another node answers. The
+node may have missed the latest changes, so, as after a restore, the witness makes no decision for a pair until both
+agents have reported and one lease period has passed.
 
 --backup FILE only writes a backup for "witnessd restore".
 
@@ -44,8 +42,6 @@ func recoverCommand() *cobra.Command {
 			switch {
 			case cmd.Flags().Changed("backup") && (options.Backup == "" || options.Alone):
 				return &configError{errors.New("--backup needs a file name and cannot be combined with --alone")}
-			case options.Addresses && (options.Alone || options.Backup != ""):
-				return &configError{errors.New("--addresses cannot be combined with --alone or --backup")}
 			case options.Generation != 0 && !options.Alone:
 				return &configError{errors.New("--generation needs --alone")}
 			}
@@ -64,8 +60,7 @@ func recoverCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
-	cmd.Flags().BoolVar(&options.Addresses, "addresses", false, "only change addresses; never create a new witness")
-	cmd.Flags().BoolVar(&options.Alone, "alone", false, "make this node the only one, even if addresses have changed")
+	cmd.Flags().BoolVar(&options.Alone, "alone", false, "make this node the only one of a new witness")
 	cmd.Flags().StringVar(&options.Backup, "backup", "", "write a backup to this new `file` and change nothing")
 	cmd.Flags().Uint64Var(&options.Generation, "generation", 0, "with --alone, the generation `number` as in "+
 		"witnessd restore")
@@ -74,21 +69,17 @@ func recoverCommand() *cobra.Command {
 }
 
 const afterAddresses = `next:
-  1. Run witnessd recover --addresses on every other node, with the same addresses under "nodes".
+  1. Run witnessd recover on every other node, with the same addresses under "nodes".
   2. Start the nodes; witnessctl status shows their leader.
   3. Put the new addresses into witness.endpoints of each agent, and restart it.
 If the other nodes are permanently lost, run witnessd recover --alone instead.
-`
-
-const impliedAlone = `warning: no Raft address in the configuration has changed, so the other nodes were taken as lost.
-  If you meant to change addresses, do NOT start this node: see "Undo a recovery" in docs/guides/recovery.md.
 `
 
 const afterAlone = `next:
   1. Do NOT run witnessd recover on another node. On any that comes back: systemctl disable --now witnessd, and move its
      data directory away.
   2. Start %s. It becomes the leader; check with witnessctl status.
-  3. On each new node: "join: true" and no "nodes" in its configuration, an empty data directory,
+  3. On each new node: no "nodes" in its configuration, an empty data directory,
      systemctl enable --now witnessd, then witnessctl node add. Drop lost nodes with witnessctl node remove.
   4. witnessctl pair list and pair explain show what each pair waits for.
 `
@@ -118,9 +109,6 @@ func describeRecovery(c witnessd.Config, o witnessd.RecoverOptions, r witnessd.R
 	if r.Kept != "" {
 		fmt.Fprintf(&b, "its former data is kept in %s\n", r.Kept)
 	}
-	if r.Action == witnessd.RecoveryAlone && !o.Alone {
-		b.WriteString(impliedAlone)
-	}
 	return b.String() + fmt.Sprintf(afterAlone, c.Node) + describeClusters(r.Clusters)
 }
 
@@ -131,6 +119,7 @@ func loadOfflineConfig(path string, insecure bool) (witnessd.Config, error) {
 		return c, err
 	}
 	c.Insecure = insecure
+	restrictIfEmpty(c.DataDir)
 	if err := c.CheckPermissions(); err != nil {
 		return c, &configError{err}
 	}

@@ -16,13 +16,13 @@
 //   - A vote costs one write, and is on disk before any message that depends on it leaves. Elections finish as long
 //     as a write returns within [Options.StallLimit], because each failed one lengthens the timeouts.
 //   - A node keeps a backup of its state before it drops entries that it knew were committed. [Store.Problems]
-//     reports that, a slow disk, and initial members that could found a second group.
+//     reports that, and a slow disk.
 //   - A node does not start if its files are truncated, corrupt or missing ([ErrDamaged]). Only a rollback of a
 //     whole file, or of the last write, goes undetected.
 //   - A directory belongs to one node and one group. It cannot be opened under another name ([ErrOtherNode]), and
 //     nodes of different groups reject each other.
 //   - A node with an empty directory neither votes nor counts toward a quorum until it has caught up, and founds
-//     a group only together with all initial members ([Options.Bootstrap]).
+//     a group only together with all initial members ([Options.Bootstrap]), or on request ([FoundAlone]).
 //   - A membership change is refused if the reachable voters would not be a majority afterwards ([ErrNoQuorum]).
 //   - A leader that the other nodes cannot reach transfers leadership to a reachable node ([Store.Supervise]).
 //

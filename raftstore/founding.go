@@ -3,14 +3,15 @@ package raftstore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/nodeproblem"
 )
 
 // An empty node cannot distinguish a first start from the loss of its disk, and neither can a majority of empty
@@ -37,8 +38,8 @@ func chooseFounders(self report, others []Server, reports map[string]report) (_ 
 	switch {
 	case exists:
 		return nil, "a leader to admit this node, because a witness already exists; if it has lost its quorum for good, " +
-			"run witnessd recover on a node that has data, or restore a backup; to found a new one, stop all nodes and " +
-			"empty their data directories before starting any"
+			"run witnessd recover --alone on a node that has data, or restore a backup; to found a new one, stop all nodes " +
+			"and empty their data directories before starting any"
 	case len(silent) > 0:
 		return nil, strings.Join(silent, ", ") + " to answer: a new witness starts only when all listed nodes run"
 	}
@@ -52,25 +53,37 @@ func listsAll(founders map[string]string, others []Server) bool {
 	})
 }
 
-// bootstrapProblems warns if the initial members could found a second group beside the present one. That is so if this
-// node lists only itself, or if the other members would keep a quorum without the listed ones. A listed node that has
-// left the group is taken to be gone, and without it the others found nothing.
-func bootstrapProblems(first, members []Server) []nodeproblem.Problem {
-	unlisted := slices.DeleteFunc(slices.Clone(members), func(m Server) bool {
-		return slices.ContainsFunc(first, func(f Server) bool { return f.ID == m.ID })
-	})
-	if len(first) == 0 || len(unlisted) == 0 || len(members)-len(unlisted) < len(first) {
-		return nil
+// FoundAlone makes a stopped node without state the only member of a new group. For insecure, see [Options].
+func FoundAlone(dir string, self Server, insecure bool, logger *slog.Logger) (err error) {
+	if err := checkFormat(dir, insecure); err != nil {
+		return err
 	}
-	text := "would found a second witness if it started with an empty disk: nodes in its configuration lists only itself"
-	if len(first) > 1 {
-		if len(voterIDs(unlisted)) < majority(len(voterIDs(members))) {
-			return nil
-		}
-		text = "would found a second witness if the nodes that its configuration lists all started with empty disks"
+	stores, err := openStores(dir, newRaftLog(cmp.Or(logger, slog.New(slog.DiscardHandler))))
+	if errors.Is(err, errInUse) {
+		return fmt.Errorf("%w: stop the node first (systemctl stop witnessd)", err)
 	}
-	return []nodeproblem.Problem{nodeproblem.Kind{Code: "would_found_second_witness"}.With(text,
-		"set join: true in its witnessd.yaml, delete nodes there, and restart it")}
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, stores.Close()) }()
+	exists, err := raft.HasExistingState(stores.Log, stores.Stable, stores.Snapshots)
+	if err != nil {
+		return fmt.Errorf("look for an earlier state: %w", err)
+	}
+	if exists {
+		return fmt.Errorf("%s has the data of a witness, so nothing was changed", dir)
+	}
+	if err := writeNewIdentity(dir, self.ID); err != nil {
+		return err
+	}
+	config := raft.DefaultConfig()
+	config.LocalID = raft.ServerID(self.ID)
+	members := raft.Configuration{Servers: []raft.Server{self.toRaft()}}
+	// Only older versions of raft's protocol use the transport.
+	if err := raft.BootstrapCluster(config, stores.Log, stores.Stable, stores.Snapshots, nil, members); err != nil {
+		return fmt.Errorf("write the first entry to %s (empty it before trying again): %w", dir, withRemedy(err))
+	}
+	return nil
 }
 
 // runFounding runs on an empty node that has a list of initial members, until it has founded a group or a leader

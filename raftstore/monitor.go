@@ -56,12 +56,12 @@ func (s *Store) startMonitor(o Options, bolt *boltStore) {
 	})
 }
 
-// Problems returns what this node has found wrong with its disk, its log and its configuration. It does not block.
+// Problems returns what this node has found wrong with its disk and its log. It does not block.
 func (s *Store) Problems() []nodeproblem.Problem {
-	problems := bootstrapProblems(*s.firstMembers, s.Servers())
 	if s.monitor == nil {
-		return problems
+		return nil
 	}
+	var problems []nodeproblem.Problem
 	if paths := s.network.commits.copies.Load(); paths != nil && len(*paths) > 0 {
 		problems = append(problems, droppedProblem(*paths))
 	}

@@ -188,20 +188,17 @@ func TestDeletedSnapshotIsReplaced(t *testing.T) {
 	})
 }
 
-// The first node of a group that has grown is warned of, and founds nothing after it has seen its files deleted, even if
-// no other node calls it.
+// The first node of a group that has grown founds nothing after it has seen its files deleted, even if no other node
+// calls it.
 func TestEmptiedFirstNodeFoundsNothing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroupOnFiles(t, 0, "a")
 		a := g.awaitLeader()
-		a.wantProblems(t)
 		for _, id := range []string{"b", "c"} {
-			added := g.addNode(id, nil)
+			g.addNode(id, nil)
 			must(t, a.AddServer(t.Context(), testServer(id)))
-			added.wantProblems(t)
 		}
-		a.wantProblems(t, "would_found_second_witness")
 		g.network.Isolate("a")
 		must(t, os.RemoveAll(a.options.Dir))
 		a.awaitFault(t, "was deleted")

@@ -3,7 +3,6 @@ package raftstore
 import (
 	"errors"
 	"reflect"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,27 +55,6 @@ func TestHungMeasurement(t *testing.T) {
 			return nil
 		})
 	})
-}
-
-func TestBootstrapProblems(t *testing.T) {
-	servers := func(names string) (all []Server) {
-		for id := range strings.SplitSeq(names, "") {
-			all = append(all, Server{ID: id})
-		}
-		return all
-	}
-	for _, test := range []struct {
-		first, members string
-		warns          bool
-	}{
-		{"a", "a", false}, {"abc", "abc", false}, {"", "abc", false}, {"abc", "", false},
-		{"abc", "abcde", false}, {"abc", "ade", false}, {"abc", "a", false},
-		{"a", "ab", true}, {"a", "abc", true}, {"abc", "abcdefg", true},
-	} {
-		if got := bootstrapProblems(servers(test.first), servers(test.members)); len(got) > 0 != test.warns {
-			t.Errorf("%+v: %+v", test, got)
-		}
-	}
 }
 
 func TestGoldenCommitRecord(t *testing.T) {

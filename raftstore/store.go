@@ -34,6 +34,7 @@ type Options struct {
 	// Bootstrap lists the initial members of a new group, including this node. Each may be started with the same
 	// list any number of times: the group is founded once all of them are running and empty. Any other node
 	// without state waits, without a vote, until a leader admits it: see AddServer and Supervise.
+	// A list of one founds a group whenever the directory is empty, so pass it only once.
 	Bootstrap []Server
 
 	// CheckAPI returns nil if this node reaches the service that the named node offers to clients. A node whose
@@ -109,8 +110,7 @@ type Store struct {
 	confirm *confirmations
 	stall   time.Duration
 
-	monitor      *monitor  // nil with Options.Stores
-	firstMembers *[]Server // Options.Bootstrap
+	monitor *monitor // nil with Options.Stores
 
 	identity *identityStore
 	*membership
@@ -183,9 +183,8 @@ func open(o Options, layer *streams) (*Store, error) {
 		stall:   o.StallLimit,
 		closing: make(chan struct{}),
 
-		firstMembers: &o.Bootstrap,
-		identity:     identity,
-		membership:   &membership{checkAPI: o.CheckAPI, changing: make(chan struct{}, 1), adding: map[raft.ServerID]int{}},
+		identity:   identity,
+		membership: &membership{checkAPI: o.CheckAPI, changing: make(chan struct{}, 1), adding: map[raft.ServerID]int{}},
 	}
 	s.fsm = &fsm{machine: o.Machine, members: &s.confirm.changed}
 	var once sync.Once

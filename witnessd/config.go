@@ -24,7 +24,6 @@ import (
 type Config struct {
 	Node      string          `yaml:"node"`
 	DataDir   string          `yaml:"data_dir"`
-	Join      bool            `yaml:"join"`
 	Place     place.Place     `yaml:"place"`
 	Nodes     []NodeConfig    `yaml:"nodes"`
 	Raft      Raft            `yaml:"raft"`
@@ -37,6 +36,8 @@ type Config struct {
 	// Webhooks must be the same on every node, because the current leader calls them.
 	Webhooks []Webhook `yaml:"webhooks"`
 	Log      Log       `yaml:"log"`
+	// FormerJoin is a key that files of release 0.5.0 have. Omitting nodes now says the same as join: true did.
+	FormerJoin *bool `yaml:"join,omitempty"`
 
 	// Insecure disables TLS, so anyone who reaches a port can impersonate any peer. Only the command line can set
 	// it.
@@ -44,6 +45,9 @@ type Config struct {
 	// File is the path that the configuration was loaded from, if any.
 	File string `yaml:"-"`
 }
+
+// hasJoinKey reports whether the file has join: true. Ignoring that would let the node found a witness.
+func (c Config) hasJoinKey() bool { return c.FormerJoin != nil && *c.FormerJoin }
 
 // NodeConfig describes one of the initial nodes.
 type NodeConfig struct {
@@ -261,8 +265,6 @@ func (c Config) validateNodes() []string {
 			bad = append(bad, fmt.Sprintf(format, args...))
 		}
 	}
-	check(c.Join || len(c.Nodes) > 0,
-		"nodes must list the initial nodes of the witness; a node that is added later sets join: true instead")
 	seen := map[string]bool{}
 	for _, n := range c.Nodes {
 		check(isNodeName(n.ID), "nodes: id (%q) must be a name of up to 63 ASCII letters, digits, '-', '_' and '.'", n.ID)
@@ -277,7 +279,8 @@ func (c Config) validateNodes() []string {
 				c.Raft.Advertise, n.ID, n.Raft)
 		}
 	}
-	check(c.Join || len(c.Nodes) == 0 || seen["id "+c.Node], "nodes must list this node (%s) too", c.Node)
+	check(len(c.Nodes) == 0 || seen["id "+c.Node] || c.hasJoinKey(),
+		"nodes must list this node (%s) too; omit nodes if it is to be added to a running witness", c.Node)
 	check(len(c.Nodes)%2 == 1 || len(c.Nodes) == 0,
 		"nodes lists %d: use an odd number; an even number tolerates no more failures than one node fewer", len(c.Nodes))
 	return bad

@@ -45,8 +45,8 @@ func TestExample(t *testing.T) {
 func yamlKeys(t reflect.Type) []string {
 	var all []string
 	for f := range t.Fields() {
-		if f.Tag.Get("yaml") == "-" {
-			continue // set on the command line
+		if f.Tag.Get("yaml") == "-" || f.Name == "FormerJoin" {
+			continue // set on the command line, or only in old files
 		}
 		all = append(all, f.Tag.Get("yaml"))
 		inner := f.Type
@@ -88,10 +88,10 @@ func TestConfigRefusals(t *testing.T) {
 		return strings.Replace(string(raw), old, with, 1)
 	}
 	tests := []struct{ name, file, want string }{
-		{"unknown key", replace("join: false", "joyn: false"), `[27:1] unknown field "joyn"`},
+		{"unknown key", replace("place: {}", "plase: {}"), `[29:1] unknown field "plase"`},
 		{"unknown key below", replace("  profile: local", "  profil: local"), `unknown field "profil"`},
-		{"key twice", replace("join: false", "join: false\njoin: true"), "already defined"},
-		{"wrong type", replace("join: false", "join: perhaps"), "join must be true or false"},
+		{"key twice", replace("place: {}", "place: {}\nplace: {}"), "already defined"},
+		{"wrong type", replace("console: false", "console: perhaps"), "console must be true or false"},
 		{"tab", replace("  profile: local", "\tprofile: local"), "a tab in the indentation: type spaces instead"},
 		{"no node", replace("node: n1\n", ""), "node (\"\") must be a name"},
 		{"node not listed", replace("node: n1\n", "node: n4\n"), "nodes must list this node (n4) too"},
@@ -110,7 +110,7 @@ func TestConfigRefusals(t *testing.T) {
 			"{name: a, url: \"https://x\", secret_file: /s}]"), "webhooks: name a is given twice"},
 		{"webhook's time without a unit", replace("webhooks: []", "webhooks: [{name: a, timeout: 5}]"), "with its unit"},
 		{"log level", replace("level: info", "level: loud"), "log.level (\"loud\") must be"},
-		{"nothing", "", "nodes must list the initial nodes"},
+		{"nothing", "", "raft.advertise (\"\") must be host:port"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -126,7 +126,6 @@ func TestConfigRefusals(t *testing.T) {
 func TestConfigJoin(t *testing.T) {
 	_, err := witnessd.ParseConfig([]byte(`
 node: n4
-join: true
 raft: {advertise: "w4:7400"}
 api: {advertise: "w4:7401"}
 `))

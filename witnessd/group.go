@@ -133,7 +133,7 @@ func (g group) addNodeError(ctx context.Context, n ledger.Node, err error) error
 	case errors.Is(err, raftstore.ErrOtherLog):
 		return &pair.Refusal{Reason: apierr.ReasonGroupChange,
 			Detail: "node " + n.ID + " has the log of another witness, or of this one before it was restored",
-			Do:     "stop it, move its data directory away, start it with join: true, then retry"}
+			Do:     "stop it, move its data directory away, start it, then retry"}
 	case errors.Is(err, raftstore.ErrBehind):
 		// Do not wrap the error: the client would retry on a deadline error.
 		return apierr.NodeBehind(err.Error(), "find out why it is slow, then retry with a longer --timeout. If its data "+

@@ -31,7 +31,7 @@ func TestNodes(t *testing.T) {
 
 		w.disks["n4"] = raftstoretest.NewDisk()
 		joining := w.nodeConfig("n4")
-		joining.Join, joining.Nodes = true, nil
+		joining.Nodes = nil
 		w.run("n4", joining)
 		add := &witnessv1.AddNodeRequest{Id: "n4", RaftAddress: "n4:7400", ApiAddress: "n4:7401"}
 		if _, err := w.witnessClient(by).AddNode(t.Context(), add); err != nil {
@@ -114,12 +114,12 @@ func TestAddNodeThatIsNotThere(t *testing.T) {
 				t.Errorf("%s: something was written", what)
 			}
 		}
-		refused("nothing runs", "NODE_UNREACHABLE", "n5 is unreachable at n5:7401; start it with join: true", time.Second)
+		refused("nothing runs", "NODE_UNREACHABLE", "n5 is unreachable at n5:7401; start it, then retry", time.Second)
 		api, err := w.net.Host("n5").Listen(7401)
 		if err != nil {
 			t.Fatal(err)
 		}
-		refused("no raft", "NODE_UNREACHABLE", "n5 is unreachable at n5:7400; start it with join: true", time.Second)
+		refused("no raft", "NODE_UNREACHABLE", "n5 is unreachable at n5:7400; start it, then retry", time.Second)
 		if err := api.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -130,7 +130,7 @@ func TestAddNodeThatIsNotThere(t *testing.T) {
 		// The node responds, but its disk is too slow for the caller's deadline.
 		w.disks["n5"] = raftstoretest.NewDisk()
 		joining := w.nodeConfig("n5")
-		joining.Join, joining.Nodes = true, nil
+		joining.Nodes = nil
 		w.run("n5", joining)
 		time.Sleep(time.Second)
 		w.disks["n5"].Hang()

@@ -75,6 +75,7 @@ func runAlone(t testing.TB, network *raftstoretest.Network, web net.Listener) {
 	}
 	c := witnessd.DefaultConfig()
 	c.Insecure = true // the network is in memory
+	c.File = newConfigFile(t)
 	c.Node, c.Nodes = "n1", []witnessd.NodeConfig{{ID: "n1", Raft: "n1:7400", API: "n1:7401"}}
 	c.Raft.Advertise, c.API.Advertise = "n1:7400", "n1:7401"
 	n, err := witnessd.New(c, witnessd.Options{

@@ -33,7 +33,7 @@ func TestInsecureDirectory(t *testing.T) {
 				w.pki = newPKI(t, "house")
 			}
 			w.startNodes().ids = []string{"n1"}
-			c := restoreConfig(t)
+			c := w.withNewFile(restoreConfig(t))
 			c.DataDir, c.Insecure = step.dir, !step.tls
 			if step.want == "" {
 				w.run("n1", c)

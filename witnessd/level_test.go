@@ -21,7 +21,7 @@ import (
 // startOlderNode starts the empty node n4, and returns a request that adds it with the API of the previous release.
 func (w *world) startOlderNode() *witnessv1.AddNodeRequest {
 	joining := w.nodeConfig("n4")
-	joining.Join, joining.Nodes = true, nil
+	joining.Nodes = nil
 	w.disks["n4"] = raftstoretest.NewDisk()
 	w.run("n4", joining)
 

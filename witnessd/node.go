@@ -181,20 +181,18 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 	if n.journal, err = journal.New(n.log, n.registry); err != nil {
 		return fmt.Errorf("prepare the journal: %w", err)
 	}
-	var first []raftstore.Server
-	if !n.config.Join {
-		for _, node := range n.config.Nodes {
-			first = append(first, raftstore.Server{ID: node.ID, Address: node.Raft})
-		}
-	}
+	founders, notFounding := n.config.chooseFounders()
 	n.store, err = raftstore.Open(raftstore.Options{
 		ID: n.config.Node, Dir: n.config.DataDir, Stream: o.Stream, Machine: n.ledger, Logger: n.log,
-		Bootstrap: first, Timing: raftProfiles()[n.config.Raft.Profile], OnFault: n.onFault, Stores: o.Stores,
+		Bootstrap: founders, Timing: raftProfiles()[n.config.Raft.Profile], OnFault: n.onFault, Stores: o.Stores,
 		Insecure: n.config.Insecure, NewMachine: func() raftstore.Machine { return ledger.New() },
 		CheckAPI: func(ctx context.Context, node string) error { return n.rpc.CheckAPI(ctx, node) },
 	})
 	if err != nil {
 		return fmt.Errorf("open the replicated log in %s: %w", n.config.DataDir, err)
+	}
+	if notFounding != nil && n.store.Status().Empty {
+		n.logNotFounding(notFounding)
 	}
 	n.opened.Store(n.store)
 	n.problems.add(n.store.Problems)

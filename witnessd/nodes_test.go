@@ -227,6 +227,6 @@ func (w *world) blockAPIFromStart(id string) {
 	w.stop(id)
 	w.net.BlockPort(id + ":7401")
 	c := w.nodeConfig(id)
-	c.Join = true
+	c.Nodes = nil
 	w.run(id, c)
 }

@@ -199,7 +199,7 @@ func TestLaggardHearsNewNode(t *testing.T) {
 		away := w.anyFollower()
 		w.net.Isolate(away)
 		joining := w.nodeConfig("n4")
-		joining.Join, joining.Nodes = true, nil
+		joining.Nodes = nil
 		w.disks["n4"] = raftstoretest.NewDisk()
 		w.run("n4", joining)
 		_, err := w.witnessClient(by).AddNode(t.Context(),

@@ -140,7 +140,7 @@ func (n *Node) stopIfDuplicate(ctx context.Context, probe nodeProbe) {
 				continue
 			}
 			reason := fmt.Sprintf("node %s was recovered or restored too, and two witnesses must not run. Join that one: "+
-				"move the contents of %s away, set join: true, start this node and run witnessctl node add",
+				"move the contents of %s away, delete nodes from the configuration, start this node and run witnessctl node add",
 				other.GetNode(), n.config.DataDir)
 			err := raftstore.WriteFile(filepath.Join(n.config.DataDir, duplicateFile), []byte(reason))
 			n.onFault(errors.Join(errors.New(reason), err))

@@ -24,7 +24,7 @@ type Restored struct {
 
 // Restore creates the first node of a new witness from a backup (rule R15). The node must be stopped, and its
 // data directory must be empty except for lost+found, backups and files saved by a recovery. The other nodes are
-// then started with empty directories and `join: true`, and added.
+// then started with empty directories, and added.
 //
 // If generation is 0, it is derived from the clock, and exceeds all earlier generations if the clocks are correct.
 func Restore(c Config, backup io.Reader, generation uint64, log *slog.Logger) (Restored, error) {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -73,7 +74,7 @@ func (w *world) startNodes(ids ...string) *world {
 	w.net.SetLatency(200 * time.Microsecond)
 	for _, id := range ids {
 		w.disks[id] = raftstoretest.NewDisk()
-		w.run(id, w.nodeConfig(id))
+		w.run(id, w.withNewFile(w.nodeConfig(id)))
 	}
 	t.Cleanup(func() {
 		w.net.HealAll()
@@ -108,6 +109,21 @@ func (w *world) nodeConfig(id string) witnessd.Config {
 		c.Nodes = append(c.Nodes, witnessd.NodeConfig{ID: other, Raft: other + ":7400", API: other + ":7401"})
 	}
 	return c
+}
+
+// withNewFile returns the configuration as if it had been loaded from a file that no node has used yet.
+func (w *world) withNewFile(c witnessd.Config) witnessd.Config {
+	c.File = newConfigFile(w.t)
+	return c
+}
+
+func newConfigFile(t testing.TB) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "witnessd.yaml")
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }
 
 func (w *world) run(id string, c witnessd.Config) {

@@ -10,7 +10,8 @@ node: n1
 data_dir: /var/lib/witnessd
 
 # The initial nodes of the witness: three or five. Use the same list on every node. It is read at the first start, and
-# by `witnessd recover` after an address change. A new witness starts once all of them are running. (site)
+# by `witnessd recover` after an address change. A new witness starts once all of them are running and empty.
+# Omit the list on a node that waits for `witnessctl node add`, and set both `advertise` keys below. (site)
 nodes:
   - id: n1
     raft: "witness1:7400"
@@ -21,10 +22,6 @@ nodes:
   - id: n3
     raft: "witness3:7400"
     api: "witness3:7401"
-
-# Set to true on a node that waits to be added to a running witness with `witnessctl node add`. Such a node needs both
-# `advertise` keys below, but no list of nodes.
-join: false
 
 # Location labels: site, and any failure domains within a site, such as rack or hypervisor. The witness warns if two
 # nodes share a failure domain, and `witnessctl what-if` shows the effect of losing one.

@@ -108,7 +108,7 @@ func (n *Node) Empty() error {
 		for _, address := range []string{n.Raft, n.API} {
 			config = strings.Replace(config, strconv.Quote(address), fmt.Sprintf("%q, advertise: %[1]q", address), 1)
 		}
-		config += "\njoin: true\n"
+		config += "\n"
 	}
 	return errors.Join(os.RemoveAll(filepath.Join(n.dir, "data")), os.WriteFile(n.config, []byte(config), 0o600),
 		n.system.sync())

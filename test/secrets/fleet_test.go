@@ -346,7 +346,7 @@ func (r *run) failToLogIn(ctx context.Context) {
 	}
 	for _, text := range []string{"whsec_" + r.webhook + "!", "whsec_" + r.webhook[:20], r.webhook + "\nwhsec_"} {
 		secret := r.writeFile(r.path("broken.secret"), text)
-		config := r.writeFile(r.path("broken.yaml"), fmt.Sprintf("node: wx\ndata_dir: %s\njoin: true\n"+
+		config := r.writeFile(r.path("broken.yaml"), fmt.Sprintf("node: wx\ndata_dir: %s\n"+
 			"raft: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\n"+
 			"api: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:2\"}\nhttp: {listen: \"\"}\n"+
 			"webhooks:\n  - {name: pager, url: %q, secret_file: %s}\n", r.path("broken"), r.receiver.URL, secret))

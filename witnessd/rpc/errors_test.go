@@ -118,7 +118,7 @@ func TestLimitsAreCounted(t *testing.T) {
 
 // TestErrorIncludesRemedy: metadata is for programs, the message for people.
 func TestErrorIncludesRemedy(t *testing.T) {
-	unreachable := "n5 is unreachable at n5:7400; start it with join: true, then retry"
+	unreachable := "n5 is unreachable at n5:7400; start it, then retry"
 	if got := NodeUnreachable("n5", "n5:7400").Error(); got != unreachable {
 		t.Errorf("message %q, want %q", got, unreachable)
 	}

@@ -58,7 +58,7 @@ func (w *witness) resetNodes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		config := tls + fmt.Sprintf("node: %s-new\ndata_dir: %s\njoin: true\nraft: {listen: %q, advertise: %q}\n"+
+		config := tls + fmt.Sprintf("node: %s-new\ndata_dir: %s\nraft: {listen: %q, advertise: %q}\n"+
 			"api: {listen: %q, advertise: %q}\nhttp: {listen: %q}\n",
 			n.ID, w.dataDir(n)+"-new", n.Raft, n.Raft, n.API, n.API, n.HTTP)
 		if err := os.WriteFile(w.configPath(n), []byte(config), 0o600); err != nil {

@@ -62,7 +62,7 @@ func NodeBehind(detail, do string) *pair.Refusal {
 // voting.
 func NodeUnreachable(node, address string) *pair.Refusal {
 	return &pair.Refusal{Reason: ReasonNodeUnreachable, Detail: node + " is unreachable at " + address,
-		Do: "start it with join: true, then retry"}
+		Do: "start it, then retry"}
 }
 
 // GRPCCode returns the gRPC code of a reason. Unlisted reasons describe a state that must change first.

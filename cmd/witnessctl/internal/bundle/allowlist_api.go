@@ -124,4 +124,4 @@ const codesWithOwnText = `ANNOUNCED ARMED CLUSTER_VOTE_MOVED CLUSTER_WHOLE CREAT
 	GRACE LEASE_OUTSTANDING MIRROR_SILENT PRIMARY_SILENT PROMISE_OUTSTANDING
 
 	clock committed_changes_dropped disk_slow disk_too_slow name_lookup_failing name_unresolved no_report
-	peer_unresolved would_found_second_witness`
+	peer_unresolved`

@@ -11,7 +11,7 @@ const membershipTimeout = time.Minute
 
 // replaceNodeHelp is the order that docs/guides/nodes.md gives.
 const replaceNodeHelp = `To replace a node, dead or alive: 1. node remove OLD, and stop it.
-2. Revoke its certificate. 3. Start the new node with an empty data directory and join: true.
+2. Revoke its certificate. 3. Start the new node with an empty data directory and no "nodes".
 4. node add NEW. 5. Update the endpoints of witnessctl and the agents. See docs/guides/nodes.md.`
 
 func (r *runner) nodeCommand() *cobra.Command {

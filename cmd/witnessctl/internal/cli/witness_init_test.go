@@ -218,7 +218,7 @@ func TestWitnessInitJoin(t *testing.T) {
 		t.Fatalf("exit code %d\n%s", code, out)
 	}
 	c, err := witnessd.ParseConfig(o.readFile("ca/etc/w4/witnessd/witnessd.yaml"))
-	if err != nil || !c.Join || len(c.Nodes) > 0 {
+	if err != nil || len(c.Nodes) > 0 {
 		t.Errorf("the new node would not wait to be added: %v, %+v", err, c)
 	}
 	o.mustRun("revoke --dir @ca @ca/nodes/w1/tls.crt")

@@ -33,7 +33,7 @@ func TestConfigCheckWarnsOfUnusableCertificate(t *testing.T) {
 		"another node": {ca.Files(identity.Identity{Kind: identity.Node, Name: "n2"}, time.Hour), true},
 	} {
 		path := filepath.Join(t.TempDir(), "witnessd.yaml")
-		write(path, fmt.Sprintf("node: n1\njoin: true\nraft: {advertise: 'n1:7400'}\napi: {advertise: 'n1:7401'}\n"+
+		write(path, fmt.Sprintf("node: n1\nraft: {advertise: 'n1:7400'}\napi: {advertise: 'n1:7401'}\n"+
 			"tls: {cert: %q, key: %q, ca: %q}\n", tt.files.Cert, tt.files.Key, tt.files.CA))
 		var stdout, stderr strings.Builder
 		cmd := Command()

@@ -18,7 +18,7 @@ next:
   1. On every other node: systemctl disable --now witnessd, and move its data directory away. With its old data it
      would resume the old witness.
   2. Start %s. It becomes the leader; check with witnessctl status.
-  3. On every other node: "join: true" and no "nodes" in its configuration, systemctl enable --now witnessd, then
+  3. On every other node: delete "nodes" from its configuration, systemctl enable --now witnessd, then
      witnessctl node add.
   4. witnessctl pair list and pair explain show what each pair waits for.
 `
@@ -38,8 +38,7 @@ An encrypted backup (--encrypt-to) needs --identity with the secret key file fro
 decrypted while it is read, and no plaintext copy is written. Remove the key from this machine after the restore.
 
 The data directory must be empty except for lost+found and backups. Start this node afterwards; it becomes the leader.
-Then start the other nodes with empty data directories, "join: true" and no "nodes", and add each with
-"witnessctl node add".
+Then start the other nodes with empty data directories and no "nodes", and add each with "witnessctl node add".
 
 Each restore starts a generation, which is the first part of every later revision. Agents remember revisions, so it must
 be higher than that of every earlier restore. The default is the number of minutes since the start of 2025. If

@@ -44,7 +44,7 @@ func TestRestore(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
 			data, config := filepath.Join(dir, "data"), filepath.Join(dir, "witnessd.yaml")
-			text := fmt.Sprintf("node: n1\ndata_dir: %s\njoin: true\nraft: {advertise: \"n1:7400\"}\napi: {advertise: \"n1:7401\"}\n",
+			text := fmt.Sprintf("node: n1\ndata_dir: %s\nraft: {advertise: \"n1:7400\"}\napi: {advertise: \"n1:7401\"}\n",
 				data)
 			if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 				t.Fatal(err)

@@ -1,4 +1,4 @@
-// Package nodecmd implements the witnessd command line: run, config, recover, restore and version.
+// Package nodecmd implements the witnessd command line: run, config, found, recover, restore and version.
 package nodecmd
 
 import (
@@ -74,7 +74,7 @@ Exit codes:
 		}
 		return &configError{err}
 	})
-	cmd.AddCommand(runCommand(), configCommand(), recoverCommand(), restoreCommand(), versionCommand())
+	cmd.AddCommand(runCommand(), configCommand(), foundCommand(), recoverCommand(), restoreCommand(), versionCommand())
 	cmd.Flags().BoolP("version", "v", false, "print the version")
 	cmd.InitDefaultHelpCmd()
 	cmd.InitDefaultCompletionCmd()

@@ -220,7 +220,7 @@ func (i *Installer) renderConfig(n node, dir string, own tlsDir) (string, error)
 		"tls.ca": dir + "/" + own.ca(),
 	}
 	if i.Join {
-		values["join"], values["nodes"] = "true", "[]"
+		values["nodes"] = "[]"
 	}
 	if i.Tokens {
 		values["authority.cert"] = dir + "/authority/" + certs.CAFile

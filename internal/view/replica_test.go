@@ -54,14 +54,6 @@ func TestReplicaScreens(t *testing.T) {
 	nodetest.Golden(t, "replicas-waiting-verbose.txt", plain(100).Show(withReplicas(nodetest.CommitsWait)))
 }
 
-func TestRestartedSiteStandbyPromisesNoLimit(t *testing.T) {
-	p := withReplicas(nodetest.SiteArmed)
-	reportOf(p, p.GetSiteStandby()).OnlyMarksChecked = true
-	if got := plain(0).Summary(p); !strings.Contains(got, "with an unknown loss") {
-		t.Errorf("the limit is still promised:\n%s", got)
-	}
-}
-
 func TestReplicaTroubleOnlyWarns(t *testing.T) {
 	p := withReplicas(breakReplicas)
 	want := view.State{Word: "armed", Level: view.Attention, Note: "replica db3: db3 is more than 16 MB or 30s behind"}

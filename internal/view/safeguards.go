@@ -123,9 +123,6 @@ func siteStatus(p *witnessv1.Pair) table.Cell {
 		return table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
 	case !p.GetSiteFailoverReady():
 		return table.Cell{Text: "NOT possible: " + blockedText(p.GetSiteFailoverBlocked()), Style: table.Bad}
-	case findHost(p, p.GetSiteStandby()).GetReport().GetOnlyMarksChecked():
-		return table.Cell{Style: table.Warn,
-			Text: p.GetSiteStandby() + " would take over, with an unknown loss: it has not caught up since it restarted"}
 	}
 	return table.Cell{Style: table.Good,
 		Text: fmt.Sprintf("ready: %s would take over, and lose at most %s of commits", p.GetSiteStandby(),

@@ -12,12 +12,6 @@ func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
 	if r.Replicas == nil || l.Witness {
 		return down
 	}
-	if h := r.SiteStandby; h != "" && !l.Hosts[h] && w.lastKnown(r, h).Report.OnlyMarksChecked {
-		if rival := findRivalOfStandby(r, w, now); l.Hosts[rival] { // it blocks a site failover only while it reports
-			return unknownFate(ReasonNotFollowing, fmt.Sprintf("%s has not caught up since it restarted, and may take over "+
-				"with less data than %s has", h, rival))
-		}
-	}
 	if h := r.SiteStandby; h != "" && !l.Hosts[h] && SiteVerdict(r, w, now).Ready() {
 		if r.IsBusy() || r.worksOn(h) || w.Pending.Active {
 			return unknownFate(ReasonProcedureUnderWay, underWay(r, w))

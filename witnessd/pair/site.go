@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-
-	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 // Rules R23 and R24: automatic site failover. While the pair is site-armed, its primary needs a site lease from
@@ -120,35 +118,14 @@ func (q *checklist) checkSiteFailover(r Record, w *Watch, now Instant) {
 	q.require(rep.Followed == r.Epoch, "standby has replicated in this epoch", ReasonNotFollowing, func() string {
 		return fmt.Sprintf("%s last replicated in epoch %d; the pair is in epoch %d", h, rep.Followed, r.Epoch)
 	})
-	if rep.OnlyMarksChecked { // its disks may have gone back, so the limit on the loss is not proved (rule R27)
-		other := findRivalOfStandby(r, *w, now)
-		q.require(other == "", "no better copy is passed over", ReasonNotFollowing, func() string {
-			if other == "" {
-				return "the spare that has the most would take over"
-			}
-			return fmt.Sprintf("%s has not caught up since it restarted, and %s may have more data", h, other)
-		})
-	}
+	// A standby that has restarted may have lost commits that it had confirmed, so the limit is not proved (rule R27).
+	q.require(!rep.OnlyMarksChecked, "loss is within the limit", ReasonNotFollowing, func() string {
+		return fmt.Sprintf("%s has %s since it restarted", h,
+			either(rep.OnlyMarksChecked, "not caught up", "caught up"))
+	})
 	q.requireLoss(rep.SitePromise <= 0, "site lease has expired", ReasonPromiseOutstanding, func() string {
 		return fmt.Sprintf("the site lease that %s granted lasts another %v", h, round(rep.SitePromise))
 	})
-}
-
-// findRivalOfStandby returns a replica that may have more than the site standby, unless a spare is proved to have more.
-func findRivalOfStandby(r Record, w Watch, now Instant) (rival HostID) {
-	standby := describeCopy(r, &w, r.SiteStandby, now)
-	for _, replica := range r.Replicas.All() {
-		c := describeCopy(r, &w, replica.Host, now)
-		isCurrent := c.Host != standby.Host && c.Reachable && c.report.Followed == r.Epoch
-		switch {
-		case !isCurrent, standby.measureGap(c).Relation == lineage.HasAll:
-		case c.spare && c.Promotable && r.Marks.Since > 0 && c.outranks(standby):
-			return "" // see chooseSiteTarget
-		default:
-			rival = c.Host
-		}
-	}
-	return rival
 }
 
 // siteArmedText names the site standby, or explains why there is none.
@@ -202,15 +179,11 @@ func planSiteFailover(r Record, w Watch, now Instant) (Procedure, bool) {
 func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 	p := r.Procedure
 	confirmed := w.knowsRecord(r, p.Target)
-	restarted := w.lastKnown(r, p.Target).Report.OnlyMarksChecked
 	if confirmed && r.SiteStandby == p.Target && maySiteFailOver(r, &w, now) {
 		to := chooseSiteTarget(r, &w, now)
 		if to != p.Target && !w.knowsRecord(r, to) {
 			if !late {
 				return w, nil
-			}
-			if restarted {
-				return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("%s was not ready within %v", to, p.Timeout))
 			}
 			to = p.Target
 		}

@@ -81,10 +81,6 @@ func TestSiteLossIsUnknownAmidChange(t *testing.T) {
 		"cut off": {func(l *leader) {
 			l.sendReport("s", withReplicaFields, func(r *pair.Report) { r.HearsPartner = false })
 		}, both, pair.ReasonPrimarySilent},
-		"a rival is lost too": {func(l *leader) {
-			l.sendReport("c", withReplicaFields, holding(1, 20))
-			l.sendReport("s", withReplicaFields, holding(1, 10), func(r *pair.Report) { r.OnlyMarksChecked = true })
-		}, pair.Lost{Hosts: map[pair.HostID]bool{"a": true, "b": true, "c": true}}, pair.ReasonNotFollowing},
 		"a spare is due": {func(l *leader) {
 			l.mustSubmit(l.protectionRequest(pair.Protection{SiteLimit: siteLimit, SpareAfter: l.r.Policy.Lease}))
 			l.applyCommand(pair.ArmSite{Standby: "s"})
@@ -120,18 +116,36 @@ func TestSiteLossIsUnknownAmidChange(t *testing.T) {
 	}
 }
 
+func TestRestartedSiteStandbyDoesNotTakeOver(t *testing.T) {
+	restarted := func(r *pair.Report) { r.OnlyMarksChecked = true }
+	both := pair.Lost{Hosts: map[pair.HostID]bool{"a": true, "b": true}}
+	l := siteArmedLeader(t)
+	l.sendReport("s", withReplicaFields, restarted)
+	if pair.SiteVerdict(l.r, l.w, l.now).Ready() {
+		t.Error("the pair is ready for a site failover")
+	}
+	if got := pair.Predict(l.r, l.w, l.now, both); got.Fate != pair.FateDown {
+		t.Errorf("predicted %+v", got)
+	}
+	for range 60 {
+		l.after(time.Second)
+		l.reportCutOff("s", holding(1, 10), restarted)
+	}
+	if l.r.Primary != "a" || l.r.Procedure != nil || l.r.Last != nil {
+		t.Errorf("primary %s, procedure %+v, outcome %+v", l.r.Primary, l.r.Procedure, l.r.Last)
+	}
+}
+
 // TestSiteFailoverTimesOut: a spare that does not confirm the procedure may still grant leases.
 func TestSiteFailoverTimesOut(t *testing.T) {
 	unconfirmed := func(r *pair.Report) { r.Revision = 1 }
-	restarted := func(r *pair.Report) { r.OnlyMarksChecked = true }
 	same := func(*pair.Report) {}
 	for name, tt := range map[string]struct {
 		standby func(*pair.Report)
 		want    pair.HostID
 	}{
-		"the standby":                   {unconfirmed, "a"},
-		"a better spare":                {same, "s"},
-		"a better spare, and a restart": {restarted, "a"},
+		"the standby":    {unconfirmed, "a"},
+		"a better spare": {same, "s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := siteArmedLeader(t, "c")

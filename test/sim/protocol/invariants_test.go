@@ -65,7 +65,7 @@ func (w *world) checkReplicaCommand(before *pair.Record, body pair.Body) {
 		w.counts["member by "+moveCause(before)]++
 		db := w.hosts[string(b.To)].db
 		lost := w.missingWrites(db)
-		if before.Procedure.Kind == pair.KindSiteFailover && len(lost) > 0 && db.data && !(w.reverted && b.Toll.LossMore) {
+		if before.Procedure.Kind == pair.KindSiteFailover && len(lost) > 0 && db.data {
 			if span := w.firstLost(lost[len(lost)-1:]).at - w.firstLost(lost).at; span > before.Policy.SiteLimit {
 				w.violate("I4: the site failover loses the writes of %v", span)
 			}

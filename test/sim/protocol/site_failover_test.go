@@ -44,26 +44,34 @@ func TestRevertedSiteStandby(t *testing.T) {
 		w.run(time.Second) // any longer, and the primary would give up a stalled standby
 		w.powerOffHosts(north...)
 	}
-	wantUnknownLoss := func(t *testing.T, w *world, primary pair.HostID) {
+	wantOperator := func(t *testing.T, w *world, target pair.HostID) {
 		t.Helper()
-		if c := w.record.Cost; w.record.Primary != primary || !c.LossMore || c.Loss != 0 {
-			t.Errorf("%s is the primary at a cost of %+v, want %s with an unknown loss", w.record.Primary, c, primary)
+		w.wantRoles(t, "a", "b")
+		if no := pair.SiteVerdict(w.record, w.leader.watch, w.witnessNow()).Refusal(); no == nil ||
+			no.Reason != pair.ReasonNotFollowing {
+			t.Errorf("explained with %v", no)
+		}
+		w.mustSubmit(t, pair.PromoteReplicaRequest{Target: target, AcceptLoss: true, HostsOff: []pair.HostID{"a", "b"}, By: "op"})
+		w.waitFor(t, time.Minute, "it serves", w.hosts[string(target)].db.isOpen)
+		if c := w.record.Cost; !c.LossMore {
+			t.Errorf("got the cost %+v, want a loss without a limit", c)
 		}
 	}
 	runSiteScenarios(t, pair.Protection{SiteLimit: siteLimit}, []scenario{
-		{"a spare is proved to have more: it takes over", func(t *testing.T, w *world) {
+		{"another spare has more: an operator decides", func(t *testing.T, w *world) {
 			play(w)
-			wantUnknownLoss(t, w, "t")
+			wantOperator(t, w, "t")
 		}},
-		{"the copies cannot be compared: an operator decides", func(t *testing.T, w *world) {
-			w.hosts["s"].db.opaque = true
-			play(w)
-			w.wantRoles(t, "a", "b")
-		}},
-		{"no other copy is left: it takes over", func(t *testing.T, w *world) {
+		{"no other copy is left: an operator decides", func(t *testing.T, w *world) {
 			w.powerOffHosts("t")
 			play(w)
-			wantUnknownLoss(t, w, "s")
+			wantOperator(t, w, "s")
+		}},
+		{"the leader is lost with the site: an operator decides", func(t *testing.T, w *world) {
+			w.powerOffHosts("t")
+			w.after(3*siteLimit, func() { w.electLeader(election) })
+			play(w)
+			wantOperator(t, w, "s")
 		}},
 		{"it has reconnected, but not caught up", func(t *testing.T, w *world) {
 			reconnect(t, w, time.Hour)
@@ -71,7 +79,7 @@ func TestRevertedSiteStandby(t *testing.T) {
 				t.Errorf("a forced failover promises to lose at most %v", plan.LossLimit)
 			}
 			w.run(3 * siteLimit)
-			wantUnknownLoss(t, w, "s")
+			wantOperator(t, w, "s")
 		}},
 		{"it has caught up: the limit holds again", func(t *testing.T, w *world) {
 			reconnect(t, w, 0)
@@ -155,9 +163,16 @@ func TestSiteFailover(t *testing.T) {
 			w.run(time.Second)
 			w.wantRoles(t, "s", "t")
 		}},
-		{"standby restarts: waits for the promise that it may have given", func(t *testing.T, w *world) {
-			w.after(time.Millisecond, w.hosts["s"].restart)
-			w.wantSiteFailover(t)
+		{"standby restarts: it reports the promise that it may have given, and does not take over", func(t *testing.T, w *world) {
+			s := w.hosts["s"]
+			w.isolateHosts(north...)
+			s.restart()
+			if got := s.report().SitePromise; got < siteLimit {
+				t.Errorf("it reports a site lease of %v, want %v", got, siteLimit)
+			}
+			w.run(3 * siteLimit)
+			w.wantRoles(t, "a", "b")
+			w.wantRecovery(t)
 		}},
 		{"standby loses its epoch file: no other spare is promoted", func(t *testing.T, w *world) {
 			w.isolateHosts(north...)

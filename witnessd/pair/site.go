@@ -145,8 +145,7 @@ func siteArmedText(r Record, w *Watch, now Instant) string {
 		return fmt.Sprintf("%s had no site standby when it last served, so neither its writes nor the loss are bounded",
 			r.Primary)
 	case !p.Current().StopsIfFrozen:
-		return fmt.Sprintf("no watchdog would stop %s if its agent froze; use the packaged systemd unit and "+
-			"the profile default or patient", r.Primary)
+		return fmt.Sprintf("no watchdog would stop %s if its agent froze; see the agent's log there", r.Primary)
 	}
 	if h := SiteCandidate(r, *w, now); h != "" {
 		return fmt.Sprintf("%s is waiting until %s has confirmed its recent commits", r.Primary, h)

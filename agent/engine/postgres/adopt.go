@@ -220,6 +220,9 @@ func (e *Engine) adoptFiles(ctx context.Context, r *postmaster.Run, held string)
 	if err != nil {
 		return err
 	}
+	if _, err := e.writeSlotLimit(ctx, r, e.actionConn.Bind(r)); err != nil { // The warning checks try again.
+		e.log.WarnContext(ctx, "could not adjust max_slot_wal_keep_size to the free space", slog.Any("error", err))
+	}
 	return e.awaitAdopted(ctx, r)
 }
 
@@ -284,7 +287,9 @@ func (e *Engine) writeAdopted(r *postmaster.Run, s pgconf.RunSettings) error {
 		return err
 	}
 	text := r.RunNote() + "# Written by witness-agent for this run of the server, and read by no other.\n" +
-		pgconf.Format(slices.Concat(r.Kept, pgconf.RecoverySettings(), s.Logical, s.Pairs()))
+		pgconf.IncludeSlots + pgconf.Format(slices.Concat(r.Kept, pgconf.RecoverySettings(), s.Logical, s.Pairs()))
+	e.known.runFile.Lock()
+	defer e.known.runFile.Unlock()
 	return files.Write(postmaster.AdoptedFile, []byte(text), 0o600, false)
 }
 

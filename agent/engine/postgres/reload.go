@@ -73,7 +73,7 @@ func (e *Engine) writeRunFileWith(s pgconf.RunSettings, valid string) error {
 		return err
 	}
 	defer files.Close()
-	if err := e.ensureSlotBound(files); err != nil {
+	if err := e.ensureSlotLimit(files); err != nil {
 		e.log.Warn("could not adjust max_slot_wal_keep_size to the free space", slog.Any("error", err))
 	}
 	e.known.runFile.Lock()

@@ -4,21 +4,12 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"slices"
-	"strconv"
-	"strings"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
@@ -48,72 +39,6 @@ func (e *Engine) dropOwnSlots(ctx context.Context, r *postmaster.Run) error {
 	return nil
 }
 
-// slotBound returns how many bytes of WAL slots may retain without an absent mirror filling the primary's disk. free is
-// the WAL disk's free space, held is what slots retain now, and between is the WAL between two checkpoints, which is
-// when the limit applies. Half of the remainder is left for data on the same disk.
-func slotBound(free, held, between int64) int64 {
-	return max(checks.MinSlotWAL, (free+held-between)/2)
-}
-
-func slotsText(bound int64) []byte {
-	return fmt.Appendf(nil, "# Written by witness-agent as the disk fills. Your own configuration wins.\n"+
-		"max_slot_wal_keep_size = '%dMB'\n", bound>>20)
-}
-
-// ensureSlotBound writes the initial limit before a start, when the retained WAL is unknown. It also replaces a file
-// that a power cut has torn, with which the server would not start.
-func (e *Engine) ensureSlotBound(files *owner.Files) error {
-	if text, _ := files.Root.ReadFile(pgconf.SlotsFile); strings.HasSuffix(string(text), "'\n") {
-		return nil
-	}
-	const between = 2 << 30 // twice the default max_wal_size
-	var disk unix.Statfs_t
-	bound := int64(checks.MinSlotWAL)
-	if unix.Statfs(e.inst.Path("pg_wal"), &disk) == nil {
-		bound = slotBound(int64(disk.Bavail)*disk.Frsize, 0, between)
-	}
-	return files.Write(pgconf.SlotsFile, slotsText(bound), 0o600, false)
-}
-
-// adjustSlotBound adjusts the limit to the WAL disk's free space. It skips small changes, because each reload is
-// logged.
-func (e *Engine) adjustSlotBound(ctx context.Context, r *postmaster.Run, list []checks.SlotState) error {
-	if r == nil || !r.Managed || len(list) == 0 || list[0].Disk == 0 {
-		return nil
-	}
-	held := int64(0)
-	for _, s := range list {
-		held = max(held, s.Held)
-	}
-	bound := slotBound(list[0].Free, held, list[0].Between)
-	files, err := owner.Open(e.cfg.DataDir, e.user)
-	if err != nil {
-		return err
-	}
-	defer files.Close()
-	text, err := files.Root.ReadFile(pgconf.SlotsFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // An earlier agent started the server; the limit applies from the next start.
-	}
-	if err != nil {
-		return fmt.Errorf("read the slots' WAL limit: %w", err)
-	}
-	var now int64
-	if _, after, ok := strings.Cut(string(text), "'"); ok {
-		now, _ = strconv.ParseInt(strings.TrimRight(after, "MB'\n"), 10, 64)
-		now <<= 20
-	}
-	if bound > now*9/10 && bound < now*3/2 {
-		return nil
-	}
-	if err := files.Write(pgconf.SlotsFile, slotsText(bound), 0o600, false); err != nil {
-		return err
-	}
-	e.log.InfoContext(ctx, "WAL limit of replication slots adjusted to the free space",
-		slog.String("max_slot_wal_keep_size", engine.Bytes(bound)))
-	return r.Send(unix.SIGHUP)
-}
-
 // slotWarnings covers the slots that keep WAL for the pair's other hosts and for former ones.
 func (e *Engine) slotWarnings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
 	receiver := e.currentReceiver()
@@ -122,7 +47,7 @@ func (e *Engine) slotWarnings(ctx context.Context, r *postmaster.Run, ask sqlcon
 		return nil, err
 	}
 	var all []engine.Warning
-	if err := e.adjustSlotBound(ctx, r, list); err != nil {
+	if err := e.adjustSlotLimit(ctx, r, ask); err != nil {
 		all = append(all, warning.SlotLimitStale.With(
 			"max_slot_wal_keep_size could not be adjusted to the free disk space: "+err.Error(),
 			"free some space in the data directory"))

@@ -10,29 +10,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// TestSlotBound checks that the slots' WAL limit tracks the free space on any size of disk, and leaves room for
-// the WAL written until the limit applies.
-func TestSlotBound(t *testing.T) {
-	const gb = 1 << 30
-	for _, c := range []struct{ free, held, between, want int64 }{
-		{100 * gb, 0, 2 * gb, 49 * gb},
-		{60 * gb, 40 * gb, 2 * gb, 49 * gb}, // The limit stays the same as retained WAL grows.
-		{6 * gb, 0, 2 * gb, 2 * gb},
-		{gb, 0, 2 * gb, checks.MinSlotWAL},
-	} {
-		if got := slotBound(c.free, c.held, c.between); got != c.want {
-			t.Errorf("%+v: %d", c, got)
-		}
-	}
-}
-
-// TestSlotBoundKept checks that the engine sets a limit that fits the disk, and that the administrator's value
+// TestSlotLimitKept checks that the engine sets a limit that fits the disk, and that the administrator's value
 // overrides it.
-func TestSlotBoundKept(t *testing.T) {
+func TestSlotLimitKept(t *testing.T) {
 	startLongTest(t)
 	a, b := newPair(t)
 	r, err := a.currentRun()

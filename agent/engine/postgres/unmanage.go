@@ -191,7 +191,7 @@ func (e *Engine) gateRemovalSteps(files *owner.Files, r *postmaster.Run, first s
 			if r != nil && r.Managed {
 				return nil
 			}
-			if err := files.Remove(pgconf.RunFile); err != nil {
+			if err := errors.Join(files.Remove(pgconf.RunFile), files.Remove(pgconf.SlotsFile)); err != nil {
 				return err
 			}
 			_ = files.Root.Remove(pgconf.AgentDir) // This fails harmlessly if the directory is not empty.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -16,19 +17,18 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
-// MinSlotWAL is the limit, in bytes, on even the fullest disk: a mirror needs some WAL to reconnect.
-const MinSlotWAL = 256 << 20
-
 // Thresholds for warnings about retained WAL.
 const (
 	slotShare     = 0.8     // of max_slot_wal_keep_size
-	slotUnbounded = 8 << 30 // bytes, if no limit is set; equals the agent's default limit
+	slotUnbounded = 8 << 30 // bytes, if no limit is set
 	slotDisk      = 0.25    // of the WAL disk, if no limit is set
 )
 
 // slotFormer is how many bytes a former mirror's slot may retain without a warning. That host may not know of its
 // removal yet.
 const slotFormer = 1 << 30
+
+const limitRemedy = "set a limit that fits the disk, or remove yours so that the agent chooses one"
 
 // SlotState describes one of the agent's replication slots.
 type SlotState struct {
@@ -48,9 +48,9 @@ type SlotState struct {
 	Automatic bool
 }
 
-// tooMuch reports whether slots may retain more WAL than fits on the disk.
+// tooMuch reports whether the administrator lets slots retain more WAL than fits on the disk.
 func (s SlotState) tooMuch() bool {
-	return s.Disk > 0 && s.Bound > MinSlotWAL && s.Bound > s.Free+s.Held-s.Between
+	return !s.Automatic && s.Disk > 0 && s.Bound > slots.MinLimit && s.Bound > s.Free+s.Held-s.Between
 }
 
 // Warning returns the zero value if nothing is wrong.
@@ -67,7 +67,7 @@ func (s SlotState) Warning() engine.Warning {
 	case s.Replica != "":
 		return s.replicaWarning()
 	case s.Keep && (s.Bound < 0 || s.tooMuch()):
-		return warn(warning.SlotLimitUnsafe, s.limitRemedy(),
+		return warn(warning.SlotLimitUnsafe, limitRemedy,
 			"max_slot_wal_keep_size%s does not fit the WAL disk: a long outage of another host would fill it", s.boundText())
 	case s.Keep:
 	case s.Former && s.Held < slotFormer:
@@ -85,9 +85,9 @@ func (s SlotState) Warning() engine.Warning {
 		if s.Held > slotUnbounded || s.Disk > 0 && float64(s.Held) > slotDisk*float64(s.Disk) {
 			text = fmt.Sprintf("%s, and %s are free on the disk: %s", keeps, engine.Bytes(s.Free), text)
 		}
-		return warn(warning.SlotLimitUnsafe, "set it in postgresql.conf (8GB if in doubt) and reload", "%s", text)
+		return warn(warning.SlotLimitUnsafe, limitRemedy, "%s", text)
 	case s.tooMuch():
-		return warn(warning.SlotLimitUnsafe, s.limitRemedy(),
+		return warn(warning.SlotLimitUnsafe, limitRemedy,
 			"max_slot_wal_keep_size is %s, and the WAL disk has %s left: a long outage of the mirror would fill it and "+
 				"stop this primary", engine.Bytes(s.Bound), engine.Bytes(s.Free))
 	case float64(s.Held) > slotShare*float64(s.Bound):
@@ -112,13 +112,6 @@ func (s SlotState) replicaWarning() engine.Warning {
 				"to be cloned again", s.Replica, 100*slotShare, s.boundText()), remedy)
 	}
 	return engine.Warning{}
-}
-
-func (s SlotState) limitRemedy() string {
-	if s.Automatic {
-		return "free some space on the WAL disk, or set a lower max_slot_wal_keep_size with witnessctl pair configure"
-	}
-	return "lower it, or remove it from the configuration so that the agent chooses it"
 }
 
 func (s SlotState) boundText() string {
@@ -164,8 +157,7 @@ func (ch *Checker) ListSlots(ctx context.Context, ask sqlconn.QueryFunc, receive
 			Between: 2 * between << 20, // WAL exceeds max_wal_size during a slow checkpoint
 		}
 		s.Keep = s.Name == slots.Keep
-		s.Automatic = (pgconf.AgentFile(row.Text(6)) || row.Text(6) == ch.Path(pgconf.SlotsFile)) &&
-			ch.Cfg.Settings["max_slot_wal_keep_size"] == ""
+		s.Automatic = strings.HasSuffix(row.Text(6), "/"+pgconf.SlotsFile)
 		if known {
 			s.Disk, s.Free = int64(disk.Blocks)*disk.Frsize, int64(disk.Bavail)*disk.Frsize
 		}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -33,7 +32,7 @@ func (m *fixer) fixSettings(ctx context.Context) {
 			continue
 		}
 		grade, _ := n.judge(value)
-		if grade == engine.Good || m.ownDefault(ctx, n.name) {
+		if grade == engine.Good {
 			continue
 		}
 		if value, ok := files.own[n.name]; ok {
@@ -59,9 +58,6 @@ func (m *fixer) fixSettings(ctx context.Context) {
 	}
 	written = append(written, names...)
 	when := ", from the next restart on"
-	if slices.Equal(names, []string{"max_slot_wal_keep_size"}) {
-		when = "" // A reload is enough.
-	}
 	if required && !m.vacant { // Setup fails until the administrator has restarted the server with them.
 		when += " (kept even if setup fails)"
 	} else {

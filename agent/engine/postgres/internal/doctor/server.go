@@ -19,6 +19,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
+const slotLimit = "max_slot_wal_keep_size"
+
 // need is one setting that a pair needs.
 type need struct {
 	name string
@@ -42,9 +44,10 @@ func settingNeeds() []need {
 		{name: "max_replication_slots", want: "10", judge: func(v string) (engine.Grade, string) {
 			return gradeMinimum(v, 1, 2), "the mirror takes 1"
 		}},
-		{name: "max_slot_wal_keep_size", want: "8GB", judge: func(v string) (engine.Grade, string) {
-			return gradeIf(v != "-1", engine.Weak), "without a limit a lost mirror's slot fills the disk"
-		}},
+		{name: slotLimit, do: "remove it from the configuration, so that the agent chooses a limit that fits the disk",
+			judge: func(v string) (engine.Grade, string) {
+				return gradeIf(v != "-1", engine.Weak), "without a limit a lost mirror's slot fills the disk"
+			}},
 		{name: "hot_standby", judge: func(v string) (engine.Grade, string) {
 			return gradeIf(v == "on", engine.Weak), "it is on whenever the agent starts the server"
 		}},
@@ -93,15 +96,14 @@ func (x *examiner) checkNeeds(ctx context.Context) {
 			continue
 		}
 		g, why := n.judge(value)
-		if g == engine.Weak && x.ownDefault(ctx, n.name) {
+		if n.name == slotLimit && x.leavesSlotLimit() {
 			g = engine.Good
-			why = "the agent supplies a default"
 		}
 		check := engine.Check{Name: n.name, Grade: g, Detail: value}
 		if g != engine.Good {
 			check.Detail, check.Do = value+": "+why, n.do
 			if n.want != "" {
-				check.Do = fmt.Sprintf("set it to %s (--fix does); %s", n.want, x.takesEffect(n.name))
+				check.Do = fmt.Sprintf("set it to %s (--fix does); it takes a restart of the server", n.want)
 			}
 		}
 		x.Findings = append(x.Findings, check)
@@ -109,31 +111,11 @@ func (x *examiner) checkNeeds(ctx context.Context) {
 	x.checkRewindable(ctx)
 }
 
-// ownDefault reports whether the agent will supply a default for an unset setting. On a server that it already
-// controls, the value itself shows that.
-func (x *examiner) ownDefault(ctx context.Context, name string) bool {
-	if x.run == nil || x.run.Governed() {
-		return false
-	}
-	rows, err := x.query(ctx, "select source = 'default' from pg_settings where name = $1", name)
-	if err != nil || len(rows) == 0 || !rows[0].Bool(0) {
-		return false
-	}
-	for _, s := range pgconf.DefaultSettings() {
-		if s.Name == name {
-			return true
-		}
-	}
-	return false
-}
-
-func (x *examiner) takesEffect(name string) string {
-	switch name {
-	case "max_slot_wal_keep_size":
-		return "a reload will do"
-	default:
-		return "it takes a restart of the server"
-	}
+// leavesSlotLimit reports whether the configuration leaves max_slot_wal_keep_size to the agent. On a server that the
+// agent already controls, the value itself shows that.
+func (x *examiner) leavesSlotLimit() bool {
+	_, isSet := pgconf.ReadFiles(x.AdminFile(), x.Path(pgconf.AutoConf))[slotLimit]
+	return !isSet && (x.run == nil || !x.run.Governed())
 }
 
 func (x *examiner) checkRewindable(ctx context.Context) {

@@ -44,7 +44,7 @@ func RunText(adminFile string, extra map[string]string, s RunSettings) string {
 	return "# Written by witness-agent for the server that it started, and read by no other start.\n" +
 		"# Change " + adminFile + " instead.\n" +
 		Format(DefaultSettings()) +
-		"include_if_exists " + Quote(filepath.Base(SlotsFile)) + "\n" +
+		IncludeSlots +
 		IncludeAdmin(adminFile) +
 		Format(more) + Format(slices.Concat(FixedSettings(), RecoverySettings(), s.Logical, s.Pairs()))
 }

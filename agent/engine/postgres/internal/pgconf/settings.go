@@ -78,8 +78,6 @@ type Setting struct{ Name, Value string }
 // DefaultSettings returns the agent's defaults, which the administrator's configuration overrides.
 func DefaultSettings() []Setting {
 	return []Setting{
-		// An absent mirror's slot must not fill the primary's disk. Beyond this limit the mirror is cloned again.
-		{"max_slot_wal_keep_size", "8GB"},
 		{"wal_keep_size", "256MB"},
 		{"wal_receiver_timeout", "5s"},
 		{"wal_retrieve_retry_interval", "200ms"},
@@ -164,6 +162,8 @@ func SamePair(a, b string) bool {
 	return pair(a) == pair(b)
 }
 
-// SlotsFile sets max_slot_wal_keep_size. run.conf includes it before the administrator's configuration, which overrides
-// it.
+// SlotsFile sets the agent's max_slot_wal_keep_size, so that an absent mirror's slot does not fill the primary's disk.
 const SlotsFile = AgentDir + "/slots.conf"
+
+// IncludeSlots is the line with which another file in AgentDir includes SlotsFile.
+const IncludeSlots = "include_if_exists 'slots.conf'\n"

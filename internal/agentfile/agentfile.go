@@ -86,6 +86,10 @@ const (
 	// Reached has the mirror's highest WAL position. **Deleting it while it blocks a promotion accepts the loss.**
 	// If lost: Only the partner and the witness can detect a revert of the data.
 	Reached = ".reached"
+	// Archive records which WAL the primary has not archived, and gaps in the WAL archive. Delete it to dismiss
+	// `archive_gap`.
+	// If lost: A standby recreates it. A gap is no longer reported.
+	Archive = ".archive"
 	// Canceled counts the commits whose wait for the mirror was canceled.
 	// If lost: The next rejoin may warn of discarded commits.
 	Canceled = ".canceled"

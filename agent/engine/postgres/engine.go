@@ -22,6 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/replicas"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/upgrade"
@@ -98,7 +99,7 @@ type Engine struct {
 	health       health
 
 	// These are used only by the current round of warning checks.
-	backfilledRun string
+	archiveKeeper archive.Keeper
 	archiveQueue  archive.Queue
 	quickScan     fileScan
 	fullScan      fileScan
@@ -175,6 +176,8 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	}
 	e.observeConn, e.actionConn, e.warningConn, e.writeConn = instance.NewSession(e.inst), instance.NewSession(e.inst),
 		instance.NewSession(e.inst), instance.NewSession(e.inst)
+	e.archiveKeeper = archive.Keeper{Inst: inst, Pair: e.replicas, PartnerPushed: e.drift.PartnerPushed}
+	e.drift.Pushed = func() pgwal.Point { return archive.ReadPushed(inst) }
 	e.confirmingGate = make(chan struct{}, 1)
 	e.checkConn = instance.NewSession(e.inst)
 	e.checkConn.Inherits = "synchronous_commit" // It never commits.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/replicas"
@@ -39,16 +40,19 @@ func (e *Engine) observeReplicas(ctx context.Context, r *postmaster.Run, row sql
 	})
 }
 
-// dropKeepSlot drops the keep slot and the copies of backup_slots on a standby that has left its pair. They would
-// retain WAL forever if the data were used again.
+// dropKeepSlot drops the slots that a standby keeps for others, once it has left its pair. They would retain WAL
+// forever if the data were used again.
 func (e *Engine) dropKeepSlot(ctx context.Context) error {
+	if err := archive.Forget(e.inst); err != nil {
+		return err
+	}
 	r, err := e.currentRun()
-	for _, name := range append([]string{slots.Keep}, e.cfg.BackupSlots...) {
+	for _, name := range append([]string{slots.Keep, slots.Unarchived}, e.cfg.BackupSlots...) {
 		switch dir := e.inst.Path("pg_replslot/" + name); {
 		case err != nil || !fsutil.Exists(dir):
 		case r == nil:
 			err = e.user.Do(func() error { return os.RemoveAll(dir) })
-		case name == slots.Keep:
+		case name == slots.Keep, name == slots.Unarchived:
 			err = slots.Drop(ctx, e.actionConn.Bind(r), func(slot string) bool { return slot == name })
 		default:
 			err = slots.DropCopy(ctx, e.actionConn.Bind(r), name)

@@ -19,13 +19,14 @@ import (
 // dropOwnSlots drops the slots that a mirror has from its time as primary: its former mirror's, which would retain WAL
 // until the disk is full, and stale logical ones. PostgreSQL 15 does not support logical slots on a standby and may
 // exit because of one. From 17 on, a slot with the same name blocks slot synchronization. Slots created on the standby,
-// as 16 allows, stay, and so does the keep slot.
+// as 16 allows, stay, and so do the standby's own slots.
 func (e *Engine) dropOwnSlots(ctx context.Context, r *postmaster.Run) error {
 	rows, err := e.actionConn.Query(ctx, r,
 		`select slot_name, pg_drop_replication_slot(slot_name) from pg_replication_slots s
-		where not active and case slot_type when 'physical' then slot_name like 'witness\_%' and slot_name <> $1 else
+		where not active and case slot_type when 'physical' then slot_name like 'witness\_%'
+			and slot_name not in ($1, $2) else
 			coalesce((to_jsonb(s) ->> 'failover')::bool and not (to_jsonb(s) ->> 'synced')::bool,
-				current_setting('server_version_num')::int < 160000) end`, slots.Keep)
+				current_setting('server_version_num')::int < 160000) end`, slots.Keep, slots.Unarchived)
 	if err != nil {
 		return fmt.Errorf("drop the slots of a former primary: %w", err)
 	}

@@ -8,15 +8,12 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
-
-// With archive_mode = on, a standby archives nothing, recycles segments that still await archiving, and treats received
-// WAL as archived. A segment that a primary has not archived when it stops would therefore leave a permanent gap that
-// point-in-time recovery cannot pass.
 
 const (
 	// archiverTimeout is how long the archiver may make no progress after the shutdown checkpoint.
@@ -64,22 +61,14 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// watchArchive lets a standby scan the archive's timelines, and a new primary archive what the former one did not. It
-// returns no warnings, but runs as a warning source because it may be slow.
+// watchArchive lets a standby scan the archive's timelines, and keeps a change of primary from leaving a gap there.
 func (e *Engine) watchArchive(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
 	e.archived.Refresh(ctx, r, ask)
-	if r.Governed() {
-		e.archiveQueue.Repair(ctx, e.inst, r, ask)
-	}
-	if e.backfilledRun == r.ID || !r.Governed() {
+	if !r.Governed() {
 		return nil
 	}
-	if rows, _ := ask(ctx, "select current_setting('archive_mode') where not pg_is_in_recovery()"); len(rows) > 0 {
-		if e.backfilledRun = r.ID; rows[0].Text(0) == "on" {
-			e.tasks.Go(ctx, r.Gone, func(ctx context.Context) { archive.Backfill(ctx, e.inst, r) })
-		}
-	}
-	return nil
+	e.archiveQueue.Repair(ctx, e.inst, r, ask)
+	return checks.LimitWarnings(e.archiveKeeper.Maintain(ctx, r, ask, e.tasks.Until(r.Gone)), "gaps in the WAL archive")
 }
 
 func (e *Engine) copyBackupSlots(

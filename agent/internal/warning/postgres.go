@@ -90,6 +90,9 @@ var (
 		"a changed configuration file is not loaded yet")
 	ArchiveFailing = postgres.declare("archive_failing", warning,
 		"WAL archiving fails")
+	ArchiveGap = postgres.declare("archive_gap", warning,
+		"a new primary could not archive WAL of the former one").
+		vary("if the archive probably refuses it as a duplicate", notice)
 	UpgradeUnfinished = postgres.declare("upgrade_unfinished", notice,
 		"statistics are being rebuilt after an upgrade").
 		vary("if finishing it fails", warning)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
 // pushTimeout bounds PushRemaining.
@@ -21,13 +22,13 @@ const pushTimeout = 30 * time.Second
 
 // ListReady returns the WAL files that await archiving, in the archiver's order.
 func ListReady(in *instance.Instance) ([]string, error) {
-	entries, err := os.ReadDir(in.Path("pg_wal/archive_status"))
+	entries, err := os.ReadDir(in.Path(statusDir))
 	if err != nil {
 		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	var names []string
 	for _, entry := range entries {
-		if name, ready := strings.CutSuffix(entry.Name(), ".ready"); ready {
+		if name, ok := strings.CutSuffix(entry.Name(), ready); ok {
 			names = append(names, name)
 		}
 	}
@@ -46,6 +47,37 @@ func ListReady(in *instance.Instance) ([]string, error) {
 // PushRemaining runs archive_command for a stopped former primary's remaining WAL before it becomes a standby.
 // Failures are logged and must not block the rejoin.
 func PushRemaining(ctx context.Context, in *instance.Instance) {
+	pushReady(ctx, in)
+	if err := recordPushed(ctx, in); err != nil {
+		in.Log.InfoContext(ctx, "could not record how far this host has archived its WAL", slog.Any("error", err))
+	}
+}
+
+// recordPushed records, for the new primary, the first segment that a stopped primary has not marked as archived.
+func recordPushed(ctx context.Context, in *instance.Instance) error {
+	known := readRecord(in)
+	statuses, err := os.ReadDir(in.Path(statusDir))
+	if err != nil || len(statuses) == 0 || known.Unarchived != 0 {
+		return err // It does not archive, or its statuses are still those of a standby.
+	}
+	c, err := in.ReadControl(ctx, in.Cfg.DataDir)
+	if err != nil || !c.LastPrimary() {
+		return err
+	}
+	files, err := listSegments(in, c.SegmentSize)
+	files = slices.DeleteFunc(files, func(f walFile) bool { return f.status == done })
+	if err != nil || len(files) == 0 {
+		return err
+	}
+	if known.SystemID != c.SystemID {
+		known = record{SystemID: c.SystemID}
+	}
+	oldest := slices.MinFunc(files, func(a, b walFile) int { return cmp.Compare(a.begin, b.begin) })
+	known.Pushed = pgwal.Point{Timeline: c.Checkpoint.Timeline, At: oldest.begin}
+	return writeRecord(in, known)
+}
+
+func pushReady(ctx context.Context, in *instance.Instance) {
 	names, err := ListReady(in)
 	if err != nil || len(names) == 0 {
 		return
@@ -69,9 +101,8 @@ func PushRemaining(ctx context.Context, in *instance.Instance) {
 		})
 	}
 	if len(left) > 0 {
-		in.Log.ErrorContext(ctx, "the archive lacks WAL files that this host, now a mirror, does not keep: point-in-time "+
-			"recovery cannot pass the gap; take a new base backup", slog.String("files", strings.Join(left, ", ")),
-			slog.Any("error", err))
+		in.Log.WarnContext(ctx, "could not archive the remaining WAL; the new primary archives it, or reports a gap",
+			slog.String("files", strings.Join(left, ", ")), slog.Any("error", err))
 	}
 }
 
@@ -92,11 +123,11 @@ func archiveFile(ctx context.Context, in *instance.Instance, command, name strin
 	if err := in.RunShell(ctx, "archive_command for "+name, line, in.Cfg.DataDir); err != nil {
 		return err
 	}
-	return setStatus(in, name, ".ready", ".done")
+	return setStatus(in, name, ready, done)
 }
 
 // setStatus renames a WAL file's entry in archive_status.
 func setStatus(in *instance.Instance, name, from, to string) error {
-	status := in.Path("pg_wal/archive_status/" + name)
+	status := in.Path(statusDir + "/" + name)
 	return in.User.Do(func() error { return os.Rename(status+from, status+to) })
 }

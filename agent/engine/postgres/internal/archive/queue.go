@@ -10,10 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
@@ -24,6 +21,9 @@ import (
 // timelineSQL is the timeline that a server writes or receives.
 const timelineSQL = `case when pg_is_in_recovery() then (select received_tli from pg_stat_wal_receiver)
 	else ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::int end`
+
+// failingSQL is the file of the archiver's last attempt, if that has failed, in a query of pg_stat_archiver.
+const failingSQL = "case when last_failed_time > coalesce(last_archived_time, '-infinity') then last_failed_wal end"
 
 // listSkipped returns the history files of the IDs below a timeline that are not its ancestors, newest first.
 func listSkipped(in *instance.Instance, timeline uint32) ([]string, error) {
@@ -86,15 +86,14 @@ type Queue struct {
 
 // Repair makes the corrections that are due. It logs failures, and the next call tries again.
 func (q *Queue) Repair(ctx context.Context, in *instance.Instance, r *postmaster.Run, ask sqlconn.QueryFunc) {
-	rows, err := ask(ctx, "select "+timelineSQL+`, pid,
-		case when last_failed_time > coalesce(last_archived_time, '-infinity') then last_failed_wal end
-		from pg_stat_archiver, pg_stat_activity where backend_type = 'archiver'`)
+	rows, err := ask(ctx, "select "+timelineSQL+", "+failingSQL+
+		" from pg_stat_archiver, pg_stat_activity where backend_type = 'archiver'")
 	if err != nil || len(rows) == 0 || rows[0][0] == nil {
 		return // The check for archive_failing reports an error.
 	}
-	changed, err := q.repair(ctx, in, r.ID, uint32(pgconf.WholeNumber(rows[0].Text(0))), rows[0].Text(2))
-	if p, gone := process.Read(pgconf.WholeNumber(rows[0].Text(1))); changed && gone == nil && p.Parent == r.PID {
-		err = errors.Join(err, p.Signal(unix.SIGUSR1)) // The archiver would sleep for a minute.
+	changed, err := q.repair(ctx, in, r.ID, uint32(pgconf.WholeNumber(rows[0].Text(0))), rows[0].Text(1))
+	if changed {
+		err = errors.Join(err, wakeArchiver(ctx, r, ask))
 	}
 	if err != nil && ctx.Err() == nil {
 		in.Log.WarnContext(ctx, "could not correct the archiver's queue", slog.Any("error", err))
@@ -111,24 +110,24 @@ func (q *Queue) repair(
 		}
 		*q = Queue{run: run, timeline: timeline, pending: skipped}
 	}
-	status, err := owner.Open(in.Path("pg_wal/archive_status"), in.User)
+	status, err := owner.Open(in.Path(statusDir), in.User)
 	if err != nil {
 		return false, err
 	}
 	defer status.Close()
 	current := pgwal.HistoryName(timeline)
 	earlier := strings.HasSuffix(failed, ".history") && failed < current
-	if (earlier || strings.HasSuffix(failed, ".partial")) && status.Has(failed+".ready") {
+	if (earlier || strings.HasSuffix(failed, ".partial")) && status.Has(failed+ready) {
 		if earlier && !slices.Contains(q.sent, failed) {
 			// The whole archive may be unavailable, so the file gets another attempt.
 			q.pending = append(q.pending, failed)
-			return true, status.Remove(failed + ".ready")
+			return true, status.Remove(failed + ready)
 		}
 		in.Log.WarnContext(ctx, "skipping a file that the archive rejects", slog.String("file", failed))
-		return true, setStatus(in, failed, ".ready", ".done")
+		return true, setStatus(in, failed, ready, done)
 	}
 	// The current timeline's file goes first, or a restore would take a placeholder for the latest timeline.
-	if len(q.pending) == 0 || status.Has(current+".ready") || status.Has(failed+".ready") {
+	if len(q.pending) == 0 || status.Has(current+ready) || status.Has(failed+ready) {
 		return false, nil
 	}
 	return q.sendPending(ctx, NewSource(in, "", 0), status)
@@ -144,10 +143,10 @@ func (q *Queue) sendPending(ctx context.Context, s Source, status *owner.Files) 
 		if ctx.Err() != nil {
 			break
 		}
-		if len(text) > 0 || s.Command == "" && status.Has(name+".done") {
+		if len(text) > 0 || s.Command == "" && status.Has(name+done) {
 			continue
 		}
-		if err := errors.Join(status.Remove(name+".done"), status.Write(name+".ready", nil, 0o600, true)); err != nil {
+		if err := errors.Join(status.Remove(name+done), status.Write(name+ready, nil, 0o600, true)); err != nil {
 			return changed, err
 		}
 		q.sent, changed = append(q.sent, name), true

@@ -24,8 +24,8 @@ from pg_stat_archiver a, (select count(*) as files, min(modification) as oldest
 	from pg_ls_archive_statusdir() where name like '%.ready') r
 where current_setting('archive_mode') <> 'off' and not pg_is_in_recovery()`
 
-// ArchiveWarning reports that WAL archiving fails or lags. A switchover does not wait for the archiver and a standby
-// archives nothing, so the gap could become permanent.
+// ArchiveWarning reports that WAL archiving fails or lags. A standby retains the backlog only as far as its disk
+// allows.
 func (ch *Checker) ArchiveWarning(
 	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
@@ -75,7 +75,7 @@ func (a archiveState) warning() string {
 	default:
 		return ""
 	}
-	return fmt.Sprintf("%s; %d files (%s) wait, the oldest for %v. After a change of roles they may be "+
-		"missing from the archive permanently", what, a.files, engine.Bytes(a.files*a.segment),
+	return fmt.Sprintf("%s; %d files (%s) wait, the oldest for %v. A standby keeps them only up to "+
+		"max_slot_wal_keep_size", what, a.files, engine.Bytes(a.files*a.segment),
 		a.oldest)
 }

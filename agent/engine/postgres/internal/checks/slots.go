@@ -132,7 +132,8 @@ func (ch *Checker) ListSlots(ctx context.Context, ask sqlconn.QueryFunc, receive
 			(select sourcefile from pg_settings where name = 'max_slot_wal_keep_size')
 		from pg_replication_slots
 		where slot_name like 'witness\_%' and slot_type = 'physical' and pg_is_in_recovery() = (slot_name = $2)
-		order by slot_name <> $1, slot_name`, receiver, slots.Keep)
+			and slot_name <> $3
+		order by slot_name <> $1, slot_name`, receiver, slots.Keep, slots.Unarchived)
 	if err != nil {
 		return nil, err
 	}

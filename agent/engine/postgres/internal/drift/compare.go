@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/shell"
 )
@@ -52,6 +53,9 @@ type Description struct {
 	Accepted    []string          `json:"accepted,omitempty"` // the key accepted_differences
 
 	Troubles []problem `json:"troubles"` // problems that do not depend on the partner
+
+	// Pushed is how far this host had archived its WAL when it last stopped being the primary. It is not compared.
+	Pushed pgwal.Point `json:"pushed,omitzero"`
 }
 
 // SettingValue is one setting.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
@@ -29,6 +30,8 @@ const maxDescriptionSize = 500 << 10
 // Detector compares this instance's configuration with the partner's.
 type Detector struct {
 	*instance.Instance
+	// Pushed, unless nil, supplies [Description.Pushed].
+	Pushed func() pgwal.Point
 
 	mu      sync.Mutex
 	own     []byte // the encoded description
@@ -82,6 +85,12 @@ func (c *Detector) currentPartner() engine.Partner {
 	return c.partner
 }
 
+// PartnerPushed returns the partner's [Description.Pushed].
+func (c *Detector) PartnerPushed() pgwal.Point {
+	other, _ := partnerDescription(c.currentPartner())
+	return other.Pushed
+}
+
 // DifferenceWarnings describes this instance for the partner and, on a mirror, reports what clients would find
 // different after a failover. The primary reports nothing, so that each difference appears once.
 func (c *Detector) DifferenceWarnings(
@@ -102,6 +111,9 @@ func (c *Detector) DifferenceWarnings(
 		return nil, err
 	}
 	own.Accepted = partner.Accepted
+	if c.Pushed != nil {
+		own.Pushed = c.Pushed()
+	}
 	text, err := encodeDescription(own)
 	if err != nil {
 		return nil, err

@@ -62,6 +62,23 @@ func (s server) drop(ctx context.Context, ask sqlconn.QueryFunc, unwanted func(s
 	return err
 }
 
+// PartnerAddress returns the partner's address, or "" while the keeper is stopped.
+func (k *Keeper) PartnerAddress() string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.partner.address
+}
+
+// CreateSlot creates a slot for another purpose, unless the keeper is stopped.
+func (k *Keeper) CreateSlot(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
+	return k.runExclusive(ctx, func() error {
+		if k.PartnerAddress() == "" {
+			return nil
+		}
+		return slots.Create(ctx, ask, name)
+	})
+}
+
 // updateSlots creates, advances and drops slots. No round runs after the keep slot of a pair without replicas is gone,
 // so that slot goes last, and only if rulesCleaned.
 func (k *Keeper) updateSlots(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc, rulesCleaned bool) error {
@@ -77,7 +94,7 @@ func (k *Keeper) updateSlots(ctx context.Context, r *postmaster.Run, ask sqlconn
 			if s.standby {
 				// A replica may have been attached when this former primary dropped its slots. One that does not stream may be
 				// about to be promoted in place, and then needs them.
-				return s.streaming && slot != slots.Keep
+				return s.streaming && slot != slots.Keep && slot != slots.Unarchived
 			}
 			return k.IsFormer(slot, mirror) && s.standbyNames != pgconf.HeldFor(slot)
 		})
@@ -90,7 +107,7 @@ func (k *Keeper) updateSlots(ctx context.Context, r *postmaster.Run, ask sqlconn
 		case s.slots[slots.Keep] == 0:
 			err = slots.Create(ctx, ask, slots.Keep)
 		case s.streaming: // Otherwise its WAL may have diverged, and must stay until it is saved.
-			err = slots.AdvanceKeep(ctx, ask, needed)
+			err = slots.Advance(ctx, ask, slots.Keep, needed)
 		}
 		return errors.Join(dropErr, err)
 	})
@@ -128,5 +145,5 @@ func (k *Keeper) updatePrimary(ctx context.Context, ask sqlconn.QueryFunc, s ser
 	k.mu.Lock()
 	k.prepared = p
 	k.mu.Unlock()
-	return errors.Join(noSlotLeft, slots.AdvanceKeep(ctx, ask, p.oldest))
+	return errors.Join(noSlotLeft, slots.Advance(ctx, ask, slots.Keep, p.oldest))
 }

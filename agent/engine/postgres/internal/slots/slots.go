@@ -16,6 +16,9 @@ import (
 // from it, so it has no xmin that would hold back vacuum after a promotion.
 const Keep = "witness_keep"
 
+// Unarchived names the slot with which a standby retains the WAL that its primary has not archived.
+const Unarchived = "witness_unarchived"
+
 // Create creates the named slot unless it is valid already. It starts at the position of [Keep], if that exists.
 func Create(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
 	// An invalidated slot may keep its restart_lsn although its WAL is gone.
@@ -45,19 +48,19 @@ func Create(ctx context.Context, ask sqlconn.QueryFunc, name string) error {
 	return nil
 }
 
-// AdvanceKeep moves [Keep] to one segment before needed, because a rejoin reads the WAL before its own end. The slot
-// also stays within 90 % of max_slot_wal_keep_size: if it were invalidated, one absent host would cost all others
-// their WAL. It never moves back, nor past replay.
-func AdvanceKeep(ctx context.Context, ask sqlconn.QueryFunc, needed pgwal.LSN) error {
+// Advance moves [Keep] or [Unarchived] to one segment before needed, because a rejoin reads the WAL before its own end.
+// The slot also stays within 90 % of max_slot_wal_keep_size: if it were invalidated, all of its WAL would go. It never
+// moves back, nor past replay.
+func Advance(ctx context.Context, ask sqlconn.QueryFunc, name string, needed pgwal.LSN) error {
 	_, err := ask(ctx, `select pg_replication_slot_advance(slot_name, restart_lsn + step)
 		from pg_replication_slots,
 			(select case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end as tip,
 				pg_size_bytes(current_setting('wal_segment_size')) as segment,
 				nullif(pg_size_bytes(current_setting('max_slot_wal_keep_size')), -1) as bound offset 0) s,
 			greatest(least($2::pg_lsn, tip) - restart_lsn - segment, tip - restart_lsn - bound / 10 * 9) step
-		where slot_name = $1 and wal_status <> 'lost' and step > 0`, Keep, needed.String())
+		where slot_name = $1 and wal_status <> 'lost' and step > 0`, name, needed.String())
 	if err != nil {
-		return fmt.Errorf("advance the slot %s: %w", Keep, err)
+		return fmt.Errorf("advance the slot %s: %w", name, err)
 	}
 	return nil
 }

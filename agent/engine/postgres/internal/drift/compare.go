@@ -70,6 +70,8 @@ type SettingValue struct {
 	Digest   bool   `json:"digest,omitempty"`    // Now holds a digest instead of the value
 	// Unmasked is the digest with this host's names left in: equal values may name one of the hosts.
 	Unmasked string `json:"unmasked,omitempty"`
+	// ByAgent means that the agent overrides Now, to give the server TLS.
+	ByAgent bool `json:"by_agent,omitempty"`
 }
 
 // Library is a file that the server loads.

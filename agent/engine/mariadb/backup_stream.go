@@ -39,7 +39,8 @@ import (
 // port has to be open.
 //
 // The request carries the fingerprint of a single-use certificate and a secret, so only the mirror can read the
-// stream and only the primary can send it. A request requires the pair's replication account.
+// stream and only the primary can send it. A request requires the pair's replication account, and is as well
+// protected as the agent's other logins at the primary.
 
 const (
 	// backupStartTimeout is how long the primary's engine may take to start sending.
@@ -52,6 +53,9 @@ const (
 
 // receiveBackup requests a backup from the primary's engine and extracts it into dir.
 func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
+	if err := f.requirePin(ctx); err != nil {
+		return err
+	}
 	certificate, fingerprint, err := backup.NewCertificate()
 	if err != nil {
 		return err

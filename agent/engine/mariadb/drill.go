@@ -63,7 +63,7 @@ func (c *drillClient) connect() error {
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = c.engine.cfg.ReplicationUser, password, "tcp", c.address
 	cfg.DialFunc = (&net.Dialer{}).DialContext
-	if cfg.TLS, err = c.engine.inst.ClientTLS(c.address); err != nil {
+	if err := c.engine.inst.UseTLS(cfg); err != nil {
 		return err
 	}
 	c.session, err = sqlconn.Open(cfg)

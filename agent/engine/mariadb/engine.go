@@ -62,6 +62,10 @@ type Engine struct {
 	lossAccepted atomic.Pointer[process.Run] // the run that an operator has had promoted although it lacks the mark
 	promoted     atomic.Pointer[process.Run] // the run that this agent has made the primary; nil in any other role
 
+	// wantsReconnect is true if a standby could protect its connection better. It then does not count as following, so
+	// that the agent calls Follow.
+	wantsReconnect atomic.Bool
+
 	runMu      sync.Mutex        // held while a server becomes the current run
 	serverIDMu sync.Mutex        // held while server_id is being set
 	syncMu     sync.Mutex        // serializes syncStoppedFiles

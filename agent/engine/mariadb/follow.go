@@ -256,8 +256,8 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 // startReplication starts replication from the current position, or clones if this host has diverged from the primary.
 func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	// These come first, so that a standby keeps streaming until it can make the new connection.
-	if err := f.loginFiles.Read(ctx); err != nil {
-		return fmt.Errorf("the server's user must be able to read the files of replication_tls: %w", err)
+	if err := f.checkTransport(ctx); err != nil {
+		return err
 	}
 	user, err := f.awaitAdmission(ctx)
 	if err != nil {

@@ -167,6 +167,7 @@ func (h *host) asPeer() engine.Peer {
 		ReadCatalog: func(ctx context.Context, request []byte) ([]byte, error) {
 			return h.current.Load().ReadCatalog(ctx, request)
 		},
+		Certificate: func(ctx context.Context) ([]byte, error) { return h.current.Load().ServerCertificate(ctx) },
 	}
 }
 

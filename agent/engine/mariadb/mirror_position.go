@@ -10,10 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // mirrorPoller polls the mirror's replication position, which the primary does not track.
@@ -25,7 +27,10 @@ type mirrorPoller struct {
 	last     sqlconn.ReplicaStatus
 	source   string // the address that last describes
 
-	confirming time.Time // used only by queryMirror; see PollReplica
+	// Only queryMirror uses these.
+	confirming time.Time // see PollReplica
+	pinned     string    // the certificates with which session was opened
+	nextUpdate time.Time // before which the mirror's agent is not asked for a certificate again
 }
 
 const (
@@ -33,6 +38,8 @@ const (
 	mirrorWaitTimeout = 100 * time.Millisecond
 	// mirrorQueryTimeout bounds the query itself.
 	mirrorQueryTimeout = 2 * time.Second
+	// pinUpdateInterval keeps a login that fails in every poll from using up the rate limit of the agents' link.
+	pinUpdateInterval = time.Second
 )
 
 // pollStatus starts a query and returns its result if it arrives quickly, or else the previous result.
@@ -85,13 +92,32 @@ func (p *mirrorPoller) pollStatus(
 
 // queryMirror reads the mirror's replication status. Calls must not overlap.
 func (p *mirrorPoller) queryMirror(ctx context.Context, e *Engine, address string) (sqlconn.ReplicaStatus, error) {
+	peer := engine.Peer{Address: address}
+	if known := e.currentPeer(); known.Address == address && known.Certificate != nil && clock.Now().After(p.nextUpdate) {
+		peer.Certificate = func(ctx context.Context) ([]byte, error) {
+			p.nextUpdate = clock.Now().Add(pinUpdateInterval)
+			return known.Certificate(ctx)
+		}
+	}
+	var answer sqlconn.ReplicaStatus
+	err := e.inst.WithCurrentPin(ctx, peer, func() (err error) {
+		answer, err = p.queryOnce(ctx, e, address)
+		return err
+	})
+	return answer, err
+}
+
+// queryOnce is queryMirror with the present pin.
+func (p *mirrorPoller) queryOnce(ctx context.Context, e *Engine, address string) (sqlconn.ReplicaStatus, error) {
+	pin, _ := e.inst.Pin(address) // A login reports the error.
 	p.mu.Lock()
 	s := p.session
-	if s != nil && p.address != address {
+	if s != nil && (p.address != address || p.pinned != string(pin.Certificates)) {
 		s.Close()
-		s, p.confirming = nil, time.Time{}
+		s, p.session, p.confirming = nil, nil, time.Time{}
 	}
 	p.mu.Unlock()
+	p.pinned = string(pin.Certificates)
 	if s == nil {
 		password, err := e.inst.ReplicationPassword()
 		if err != nil {

@@ -218,7 +218,7 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	// A mirror that receives but does not apply is useless, so the agent must call Follow again.
 	was := e.inst.ReadMeta()
 	state.Following = at.IsReplicating(found) && at.HasRole(e.wantedRole()) && was.Role == instance.WasMirror &&
-		e.hasDurability(was) && !was.PowerLost
+		e.hasDurability(was) && !was.PowerLost && !e.wantsReconnect.Load()
 	if state.Async = at.Replica && !at.Acknowledging; at.Replica && sqlconn.HasErrantTransactions(found) {
 		state.Position.Timeline = 0 // The offset counts local transactions, so it must not confirm a site lease.
 	}

@@ -139,13 +139,13 @@ func TestReplicationAccountIsRestored(t *testing.T) {
 		b.awaitState("has applied the repair", func(s engine.State) bool { return s.Replayed.Offset >= end })
 	}
 
-	// An intact account is left alone, and so is a demand for TLS.
+	// An intact account is left alone, and so is a demand for a client certificate.
 	const grants = "select variable_value from information_schema.global_status where variable_name = 'COM_GRANT'"
 	written := a.queryValue(grants)
 	if a.runOwnChecks(3); a.queryValue(grants) != written {
 		t.Error("an intact account is written again")
 	}
-	a.mustExec("alter user " + a.cfg.ReplicationUser + " require ssl")
+	a.mustExec("alter user " + a.cfg.ReplicationUser + " require x509")
 	eventually(t, "a repair is tried", func() error {
 		_ = probe()
 		if a.runOwnChecks(1); a.queryValue(grants) == written {
@@ -154,7 +154,7 @@ func TestReplicationAccountIsRestored(t *testing.T) {
 		return nil
 	})
 	if err := probe(); !errors.Is(err, engine.ErrLoginRefused) {
-		t.Errorf("with REQUIRE SSL: %v", err)
+		t.Errorf("with REQUIRE X509: %v", err)
 	}
 	if !b.mustObserve().Following {
 		t.Error("the repairs have stopped the mirror")

@@ -18,6 +18,8 @@ var _ engine.Prober = (*Engine)(nil)
 
 // ProbePartner logs in at the partner's server as a mirror would, on a new connection.
 func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
+	reconnect := false
+	defer func() { e.wantsReconnect.Store(reconnect) }()
 	refused, standby := &e.health.own.refusedByPartner, !e.inst.ReadMeta().WroteLast()
 	own, err := e.inst.ReplicationPassword()
 	password := own
@@ -32,12 +34,12 @@ func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 		password = cmp.Or(theirs, own)
 	}
 	if err == nil {
-		_, err = e.inst.ClientTLS(peer.Address)
+		_, err = e.inst.ConfiguredTLS(peer.Address)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", engine.ErrLoginRefused, err)
 	}
-	err = e.inst.CheckRejoin(ctx, peer.Address, password)
+	err = e.inst.WithCurrentPin(ctx, peer, func() error { return e.inst.CheckRejoin(ctx, peer.Address, password) })
 	refused.Store(isNotAdmitted(err) || password != own)
 	switch {
 	case isNotAdmitted(err):
@@ -47,7 +49,16 @@ func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 			Kind: warning.PartnerBusy, Text: peer.Host + " has no free connection, so this host could not reconnect",
 			Remedy: "close connections on " + peer.Host + ", or raise max_connections",
 		}
+	case err != nil:
+		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, transportCheckTimeout)
+	defer cancel()
+	_ = e.inst.CompletePin(ctx, peer) // The next probe asks again.
+	if !standby {
+		return e.warnOfPlainServer(peer)
+	}
+	reconnect, err = e.inspectTransport(ctx, peer)
 	return err
 }
 

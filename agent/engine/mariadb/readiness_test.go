@@ -203,8 +203,7 @@ func TestChecks(t *testing.T) {
 
 	check(t, b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()))
 	a.mustExec("alter user " + a.cfg.ReplicationUser + " identified by 'changed'")
-	if err := b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()); !errors.Is(err, engine.ErrLoginRefused) ||
-		!strings.Contains(err.Error(), "replication_tls") {
+	if err := b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()); !errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("with a wrong password: %v", err)
 	}
 	check(t, a.prepareAccount(timeoutContext(t, eventTimeout), a.adminConn))

@@ -48,10 +48,10 @@ var (
 )
 
 // chooseMasterHost returns the address of the primary that last answered. Given a name, the I/O thread would ask the
-// name server at every reconnect, and STOP SLAVE waits for that. TLS needs the name to verify the certificate.
-func (e *Engine) chooseMasterHost(ctx context.Context, host string) string {
+// name server at every reconnect, and STOP SLAVE waits for that.
+func chooseMasterHost(ctx context.Context, host string) string {
 	names := resolver.FromContext(ctx)
-	if names == nil || e.cfg.ReplicationTLS.CA != "" { // without a resolver, which address answered is unknown
+	if names == nil { // without a resolver, which address answered is unknown
 		return host
 	}
 	if known, err := names.Lookup(ctx, host); err == nil {
@@ -74,7 +74,7 @@ func isAddressOf(ctx context.Context, configured string, peer engine.Peer) bool 
 
 // changeMaster configures replication from peer, with the account user.
 func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer, user string) error {
-	host, port, err := net.SplitHostPort(peer.Address)
+	_, port, err := net.SplitHostPort(peer.Address)
 	if err != nil {
 		return fmt.Errorf("the primary's address (%q) must be host:port: %w", peer.Address, err)
 	}
@@ -86,18 +86,20 @@ func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer, user string
 	if err != nil {
 		return err
 	}
+	t, err := e.prepareTransport(ctx, e.adminConn, peer)
+	if err != nil {
+		return err
+	}
 	text := "change master to master_host = ?, master_port = ?, master_user = ?, master_password = ?, " +
-		"master_connect_retry = 1, master_heartbeat_period = 1, master_use_gtid = slave_pos, master_delay = ?"
-	values := []any{e.chooseMasterHost(ctx, host), number, user, password, sqlconn.DelaySeconds(peer.Delay)}
-	if t := e.cfg.ReplicationTLS; t.CA != "" {
-		text += ", master_ssl = 1, master_ssl_verify_server_cert = 1, master_ssl_ca = ?, master_ssl_cert = ?, " +
-			"master_ssl_key = ?"
-		values = append(values, t.CA, t.Cert, t.Key)
-	} else {
-		text += ", master_ssl = 0, master_ssl_verify_server_cert = 0"
+		"master_connect_retry = 1, master_heartbeat_period = 1, master_use_gtid = slave_pos, master_delay = ?, " +
+		"master_ssl = ?, master_ssl_verify_server_cert = ?, master_ssl_ca = ?, master_ssl_cert = ?, master_ssl_key = ?"
+	values := []any{
+		t.host, number, user, password, sqlconn.DelaySeconds(peer.Delay),
+		t.Enabled, t.Verify, t.CA, e.cfg.ReplicationTLS.Cert, e.cfg.ReplicationTLS.Key,
 	}
 	if err := e.adminConn.Exec(ctx, text, values...); err != nil {
 		return fmt.Errorf("configure replication from %s: %w", peer.Host, err)
 	}
+	e.wantsReconnect.Store(false)
 	return e.inst.SyncReplicationFiles()
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/internal/resolver"
 )
 
@@ -16,13 +17,13 @@ func TestPrimaryIsConfiguredByAddress(t *testing.T) {
 		return []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}, nil
 	}})
 	defer names.Close()
-	ctx, e := resolver.NewContext(t.Context(), names), &Engine{}
-	if got := e.chooseMasterHost(ctx, "db1"); got != "192.0.2.1" {
+	ctx := resolver.NewContext(t.Context(), names)
+	if got := chooseMasterHost(ctx, "db1"); got != "192.0.2.1" {
 		t.Errorf("master_host is %s, want the first address", got)
 	}
-	e.cfg.ReplicationTLS.CA = "ca.crt"
-	if got := e.chooseMasterHost(ctx, "db1"); got != "db1" {
-		t.Errorf("master_host with TLS is %s, want the name", got)
+	e := &Engine{cfg: Config{ReplicationTLS: conf.TLS{CA: "ca.crt"}}}
+	if got, err := e.chooseTransport(ctx, nil, engine.Peer{Address: "db1:3306"}); err != nil || got.host != "db1" {
+		t.Errorf("master_host with replication_tls is %s, %v; want the name", got.host, err)
 	}
 	for configured, want := range map[string]bool{
 		"db1:3306": true, "192.0.2.1:3306": true, "[2001:db8::1]:3306": true,

@@ -44,7 +44,7 @@ func TestReplicationTLSTakesEffect(t *testing.T) {
 	}
 	b.becomeMirror(a)
 	at, err := b.adminConn.ReplicaStatus(timeoutContext(t, eventTimeout))
-	if err != nil || at.CA != file || !at.Receiving {
+	if err != nil || at.TLS.CA != file || !at.Receiving {
 		t.Fatalf("the mirror's status is %+v, %v; want it to receive over TLS", at, err)
 	}
 	a.mustExec("create database shop")

@@ -141,7 +141,7 @@ func TestByHand(t *testing.T) {
 	if got := a.mustObserve(); got.Run != run || got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld {
 		t.Errorf("adopted: %+v", got)
 	}
-	b.mustExec("start slave")
+	b.becomeMirror(a) // The server now runs without the agent's certificate.
 	a.awaitState("the mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
 	check(t, a.openClient("app").ExecAll(timeoutContext(t, eventTimeout), "insert into shop.t values (4, 'app')"))
 

@@ -74,6 +74,7 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 	if !ownLog {
 		cmd.Args = append(cmd.Args, "--log_error="+e.cfg.LogFile)
 	}
+	cmd.Args = append(cmd.Args, e.tlsArgs(ctx, options)...)
 	bind := e.inst.BindAddress(ctx, options)
 	if e.addresses.Store(conf.BoundAddresses(bind)); bind != "" {
 		cmd.Args = append(cmd.Args, "--bind_address="+bind)

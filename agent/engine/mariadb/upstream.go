@@ -36,14 +36,14 @@ func (u upstream) tables() binlog.History {
 // isReceiving reports whether the running server already receives from this peer in the wanted role, and needs nothing
 // but perhaps a start of its applier.
 func (f *rejoin) isReceiving(ctx context.Context) (at sqlconn.ReplicaStatus, _ bool, err error) {
+	f.wantsReconnect.Store(false) // This call decides.
 	quick, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, quickQueryTimeout))
 	defer cancel()
 	at, err = f.adminConn.ReplicaStatus(quick)
 	if errors.Is(err, sqlconn.ErrNotReady) || errors.Is(err, context.DeadlineExceeded) {
 		return at, false, nil
 	}
-	lacksTLS := f.cfg.ReplicationTLS.CA != "" && at.CA != f.cfg.ReplicationTLS.CA
-	if err != nil || !isAddressOf(quick, at.Address, f.peer) || !at.HasRole(f.peer.Async, f.peer.Delay) || lacksTLS {
+	if err != nil || !isAddressOf(quick, at.Address, f.peer) || !at.HasRole(f.peer.Async, f.peer.Delay) {
 		return at, false, err
 	}
 	found, err := f.adminConn.QueryRow(quick, "select @@global.rpl_semi_sync_master_enabled as held, "+
@@ -60,6 +60,9 @@ func (f *rejoin) isReceiving(ctx context.Context) (at sqlconn.ReplicaStatus, _ b
 		if err != nil || binlog.MayBeUnexecuted(applied, logged.End()) || at.ApplyCode == sqlconn.CodeRelayLogRead {
 			return at, false, err
 		}
+	}
+	if f.shouldReconnect(ctx, f.adminConn, f.peer, at) {
+		return at, false, nil
 	}
 	if !f.peer.Verify {
 		return at, true, nil
@@ -96,6 +99,9 @@ func (f *rejoin) checkPrimaryAnswers(ctx context.Context) error {
 }
 
 func (f *rejoin) readUpstream(ctx context.Context) error {
+	if pin, _ := f.inst.Pin(f.peer.Address); !pin.IsKnown() {
+		_, _ = f.inst.UpdatePin(ctx, f.peer) // requirePin reports a failure before any rows are requested.
+	}
 	s, err := f.inst.ConnectPartner(ctx, f.peer)
 	if err != nil {
 		return err

@@ -2,9 +2,6 @@ package conf
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -13,7 +10,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/internal/resolver"
-	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // lookupTimeout bounds the wait for names that have no known address.
@@ -56,27 +52,4 @@ func ListensOn(ctx context.Context, c Config, bound string) bool {
 		}
 	}
 	return false
-}
-
-// ClientTLS returns the TLS configuration for t, or nil if TLS is off. The caller sets the server name.
-func ClientTLS(t TLS) (*tls.Config, error) {
-	if t.CA == "" {
-		return nil, nil
-	}
-	text, err := textfile.ReadRaw(t.CA)
-	if err != nil {
-		return nil, fmt.Errorf("replication_tls.ca: %w", err)
-	}
-	config := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
-	if !config.RootCAs.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("replication_tls.ca: no certificate found in %s", t.CA)
-	}
-	if t.Cert != "" {
-		own, err := tls.LoadX509KeyPair(t.Cert, t.Key)
-		if err != nil {
-			return nil, fmt.Errorf("replication_tls: %w", err)
-		}
-		config.Certificates = []tls.Certificate{own}
-	}
-	return config, nil
 }

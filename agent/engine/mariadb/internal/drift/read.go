@@ -107,6 +107,11 @@ func (d *reading) readVariables(ctx context.Context) error {
 	d.Mirror = d.variables["read_only"] != "OFF"
 	d.Version, _, _ = strings.Cut(d.variables["version"], "-")
 	d.Series = d.Version[:max(0, strings.LastIndexByte(d.Version, '.'))]
+	// The hosts get the agent's certificate one restart at a time, so only what the options give the server is compared.
+	if v, err := instance.ParseVersion(d.Version); err == nil && !v.HasAutomaticTLS() &&
+		d.inst.IsAgentCertificate(d.variables["ssl_cert"]) {
+		d.Settings["have_ssl"] = facts.Setting{Value: "DISABLED"}
+	}
 	return nil
 }
 

@@ -4,7 +4,6 @@ package instance
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -26,9 +25,14 @@ const PartnerTimeout = 3 * time.Second
 // that user, for unix_socket authentication.
 func (in *Instance) OpenLocal() (*sqlconn.Session, error) { return in.openLocal(func(net.Conn) {}) }
 
-// openLocal is OpenLocal, and passes each new connection to connected.
-func (in *Instance) openLocal(connected func(net.Conn)) (s *sqlconn.Session, err error) {
+// openLocal is OpenLocal, and passes each new connection to connected. changes adapt the driver's configuration.
+func (in *Instance) openLocal(
+	connected func(net.Conn), changes ...func(*mysql.Config),
+) (s *sqlconn.Session, err error) {
 	cfg := mysql.NewConfig()
+	for _, change := range changes {
+		change(cfg)
+	}
 	cfg.User, cfg.Net, cfg.Addr = in.cfg.User, "unix", in.cfg.Socket
 	connect := dial.Context
 	if in.cfg.User == in.user.Name {
@@ -106,23 +110,10 @@ func (in *Instance) OpenRemote(address, user, password string) (*sqlconn.Session
 	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = user, password, "tcp", address
 	cfg.DialFunc = dial.Context
 	cfg.Timeout = PartnerTimeout
-	var err error
-	if cfg.TLS, err = in.ClientTLS(address); err != nil {
+	if err := in.UseTLS(cfg); err != nil {
 		return nil, err
 	}
 	return sqlconn.Open(cfg)
-}
-
-// ClientTLS returns the TLS configuration for a connection to address, or nil if TLS is off.
-func (in *Instance) ClientTLS(address string) (*tls.Config, error) {
-	// All addresses share one result, so that the first connection to a new partner does not wait for a hung disk.
-	shared, err := in.tlsConfig.Read("", func() (*tls.Config, error) { return conf.ClientTLS(in.cfg.ReplicationTLS) })
-	if err != nil || shared == nil {
-		return nil, err
-	}
-	config := shared.Clone()
-	config.ServerName, _, _ = net.SplitHostPort(address) // Validated with the configuration.
-	return config, nil
 }
 
 // LogIn connects to a server as the replication account.
@@ -178,10 +169,6 @@ func (in *Instance) logInAs(ctx context.Context, address, user, password string)
 	}
 	if _, err := s.QueryRow(ctx, "select 1"); err != nil {
 		s.Close()
-		// 10.11 also returns "access denied" when TLS is required.
-		if sqlconn.HasCode(err, sqlconn.CodeDenied, sqlconn.CodeInsecure) && in.cfg.ReplicationTLS.CA == "" {
-			err = fmt.Errorf("%w; if the server has require_secure_transport = ON, set replication_tls", err)
-		}
 		return nil, fmt.Errorf("connect to %s as %s: %w", address, user, err)
 	}
 	return s, nil
@@ -193,12 +180,19 @@ func (in *Instance) ConnectPartner(ctx context.Context, peer engine.Peer) (*sqlc
 	// The driver bounds only the TCP connect, which succeeds even if the server hangs.
 	ctx, cancel := context.WithTimeoutCause(ctx, PartnerTimeout, errors.New("timed out"))
 	defer cancel()
+	logIn := func(password string) (s *sqlconn.Session, err error) {
+		err = in.WithCurrentPin(ctx, peer, func() (err error) {
+			s, err = in.LogIn(ctx, peer.Address, password)
+			return err
+		})
+		return s, err
+	}
 	password, err := in.ReplicationPassword()
 	if err != nil && !errors.Is(err, ErrNoPassword) {
 		return nil, err
 	}
 	if err == nil {
-		s, err := in.LogIn(ctx, peer.Address, password)
+		s, err := logIn(password)
 		if !errors.Is(err, sqlconn.ErrRefused) || peer.Password == nil {
 			return s, err
 		}
@@ -214,7 +208,7 @@ func (in *Instance) ConnectPartner(ctx context.Context, peer engine.Peer) (*sqlc
 		return nil, fmt.Errorf("the agent on %s has no replication password yet; it generates one when its database "+
 			"becomes the primary", peer.Host)
 	}
-	s, err := in.LogIn(ctx, peer.Address, theirs)
+	s, err := logIn(theirs)
 	if err != nil {
 		return nil, err
 	}

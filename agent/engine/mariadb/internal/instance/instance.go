@@ -10,8 +10,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/servercert"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // Instance is a MariaDB installation on this host. Its methods are safe for concurrent use.
@@ -26,6 +28,10 @@ type Instance struct {
 
 	passwords background.Reader[string] // by file
 	tlsConfig background.Reader[*tls.Config]
+
+	certificates *servercert.Store
+	pinFiles     background.Reader[[]byte] // by address
+	pins         sync.Map                  // address -> Pin
 
 	gateMu  sync.Mutex // held while the restart gate changes
 	metaMu  sync.Mutex // held while the metadata file changes
@@ -55,6 +61,7 @@ func New(cfg conf.Config) (*Instance, error) {
 		return nil, err
 	}
 	in := &Instance{cfg: cfg, user: user, hasLogKey: hasLogKey}
+	in.certificates = servercert.NewStore(cfg.DataDir+agentfile.TLS, user)
 	_ = in.loadArguments() // CheckArguments retries, and reports the error.
 	return in, nil
 }

@@ -238,5 +238,8 @@ func (in *Instance) RestartReason(ctx context.Context, s *sqlconn.Session) (stri
 	case found["port"] != conf.Port(in.cfg):
 		return "its port is " + found["port"] + ", but listen is " + in.cfg.Listen, nil
 	}
-	return "", nil
+	if needed, err := in.needsRestartForTLS(ctx, s); err != nil || !needed {
+		return "", err
+	}
+	return "it has no certificate with which to encrypt replication (ssl_cert)", nil
 }

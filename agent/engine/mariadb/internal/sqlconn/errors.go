@@ -10,6 +10,8 @@ import (
 	"net"
 
 	"github.com/go-sql-driver/mysql"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/servercert"
 )
 
 // Connection errors that callers handle differently.
@@ -95,6 +97,7 @@ func classifyError(ctx context.Context, err error) error {
 func IsLoginError(err error) bool {
 	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
 	alert, isAlert := errors.AsType[*net.OpError](err)
-	return badCertificate || isAlert && alert.Op == "remote error" || errors.Is(err, mysql.ErrNoTLS) ||
-		errors.Is(err, ErrRefused) && !HasCode(err, CodeTooMany)
+	failedTLS := badCertificate || errors.Is(err, servercert.ErrMismatch) || errors.Is(err, mysql.ErrNoTLS) ||
+		(isAlert && alert.Op == "remote error")
+	return failedTLS || (errors.Is(err, ErrRefused) && !HasCode(err, CodeTooMany))
 }

@@ -21,8 +21,8 @@ import (
 type ReplicaStatus struct {
 	Configured    bool
 	Address       string // of the configured primary
-	CA            string // the file by which it verifies the primary's certificate; empty if it does not
-	Replica       bool   // it streams with the account of asynchronous replicas
+	TLS           ReplicaTLS
+	Replica       bool // it streams with the account of asynchronous replicas
 	Receiving     bool
 	StreamFailed  bool // the primary had begun to send, and the receiver has stopped on an error
 	Applying      bool
@@ -40,6 +40,32 @@ type ReplicaStatus struct {
 	PendingBytes int64         // received and not applied; an upper bound
 	RelayBytes   int64         // size of all relay log files
 	Filters      []string      // those that CHANGE MASTER has set
+}
+
+// ReplicaTLS is how a standby's server protects its connection to the primary.
+type ReplicaTLS struct {
+	// Enabled is MASTER_SSL. Without Verify, the server falls back to clear text if the other side offers no TLS.
+	Enabled bool
+	// CA is MASTER_SSL_CA. If it is set, the server checks the certificate's chain and dates, even without Verify.
+	CA string
+	// Verify is MASTER_SSL_VERIFY_SERVER_CERT. It requires TLS, and a certificate that names MASTER_HOST. Without a CA,
+	// 11.4 and later also accept a self-signed certificate that the primary proves with the account's password.
+	Verify bool
+}
+
+// IsWeakerThan reports whether other would protect the connection better.
+func (t ReplicaTLS) IsWeakerThan(other ReplicaTLS) bool { return t.strength() < other.strength() }
+
+func (t ReplicaTLS) strength() int {
+	switch {
+	case t.Verify:
+		return 3
+	case t.CA != "":
+		return 2
+	case t.Enabled:
+		return 1
+	}
+	return 0
 }
 
 // ReplicaStatus returns the server's replication status.
@@ -86,8 +112,10 @@ func (s *Session) PollReplica(ctx context.Context, confirmed *time.Time) (Replic
 	}
 	r.StreamFailed = found["slave_io_running"] == "No" && found.number("last_io_errno") != 0 &&
 		found["master_log_file"] != ""
-	if found["master_ssl_allowed"] == "Yes" && found["master_ssl_verify_server_cert"] == "Yes" {
-		r.CA = found["master_ssl_ca_file"]
+	if found["master_ssl_allowed"] == "Yes" {
+		r.TLS = ReplicaTLS{
+			Enabled: true, CA: found["master_ssl_ca_file"], Verify: found["master_ssl_verify_server_cert"] == "Yes",
+		}
 	}
 	r.RelayBytes = found.number("relay_log_space")
 	r.Delay = time.Duration(found.number("sql_delay")) * time.Second

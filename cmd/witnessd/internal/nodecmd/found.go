@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd"
 )
 
-const foundHelp = `Make this node the only node of a new witness without pairs. Add others later with "witnessctl node add".
+const foundHelp = `Make this node the only node of a new witness without pairs. Add others with "witnessctl node add".
 
 Stop the node first, and run this command once, as the node's user. It refuses a node that has data. Do not put it into
 a startup script: a node that has lost its disk would then found a second witness.

@@ -49,9 +49,9 @@ instances:
         cert: ""
         key: ""
       # How durable a commit is on the mirror before it is acknowledged:
-      #   memory  in the page cache: survives the loss of either host
-      #   disk    synced to disk: also survives a power loss on both hosts at once, at a fraction of the throughput
-      mirror_sync: memory
+      #   disk    synced to disk: survives even a power loss on both hosts at once
+      #   memory  in the page cache: several times the throughput, but survives only the loss of one host
+      mirror_sync: disk
       rejoin:
         # If a former primary cannot resume replication, allow a clone to replace its data directory.
         allow_clone: true

@@ -90,8 +90,6 @@ type Loss struct {
 const (
 	// statementInterval is the time between two statements of one client.
 	statementInterval = 5 * time.Millisecond
-	// syncedInterval lets a MariaDB mirror catch up although it syncs each of a transaction's binlog events.
-	syncedInterval = 250 * time.Millisecond
 	// retryDelay is the time before a client connects again.
 	retryDelay = 20 * time.Millisecond
 	// answerTimeout is how long a client waits before it opens another session. The first session keeps waiting,
@@ -347,9 +345,6 @@ func (c *Clients) runStatements(ctx context.Context, client *Client, s *session,
 		c.inFlight[client.Name].Add(-1)
 		s.busy.Store(nil)
 		interval := cmp.Or(client.Interval, statementInterval)
-		if client.Work == Commits && c.pair.Hosts[0].Made.MirrorSync == "disk" && c.fleet.opts.Engine == "mariadb" {
-			interval = max(interval, syncedInterval)
-		}
 		if op.Outcome == workload.Refused {
 			loss.Primary = false
 			_ = clock.Sleep(ctx, max(interval, retryDelay))

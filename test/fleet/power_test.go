@@ -49,21 +49,21 @@ func TestPowerCuts(t *testing.T) {
 	t.Setenv("COLUMNS", "0")
 	for _, engine := range []string{"postgres", "mariadb"} {
 		for _, s := range []struct {
-			name, mirrorSync string
-			quickWith        string // the engine with which it runs by default
-			run              func(*powerLab)
+			name      string
+			quickWith string // the engine with which it runs by default
+			run       func(*powerLab)
 		}{
-			{"paused-primary-reverted", "", "", (*powerLab).revertPausedPrimary},
-			{"all-off-primary-reverted", "disk", "postgres", (*powerLab).revertPrimaryWhileAllOff},
-			{"mirror-reverted-boots-first", "disk", "", (*powerLab).bootRevertedMirrorFirst},
-			{"both-off-after-attach", "disk", "mariadb", (*powerLab).cutBothAfterAttach},
-			{"drained-host-reverted", "", "", (*powerLab).revertDrainedHost},
-			{"replaced-nodes-return", "", "", (*powerLab).bootReplacedNodes},
-			{"honest-cuts", "", "", (*powerLab).cutInTurn},
+			{"paused-primary-reverted", "", (*powerLab).revertPausedPrimary},
+			{"all-off-primary-reverted", "postgres", (*powerLab).revertPrimaryWhileAllOff},
+			{"mirror-reverted-boots-first", "", (*powerLab).bootRevertedMirrorFirst},
+			{"both-off-after-attach", "mariadb", (*powerLab).cutBothAfterAttach},
+			{"drained-host-reverted", "", (*powerLab).revertDrainedHost},
+			{"replaced-nodes-return", "", (*powerLab).bootReplacedNodes},
+			{"honest-cuts", "", (*powerLab).cutInTurn},
 		} {
 			if *allPowerCuts || s.quickWith == engine {
 				t.Run(engine+"/"+s.name, func(t *testing.T) {
-					l := newPowerLab(t, engine, s.mirrorSync)
+					l := newPowerLab(t, engine)
 					s.run(l)
 					l.expectRecovery()
 					l.must(l.clients.Check(t.Context()).Err())
@@ -76,7 +76,7 @@ func TestPowerCuts(t *testing.T) {
 // TestPowerCutAfterCleanStop: the next boot trusts the files of a MariaDB that was shut down, so they must be on disk.
 func TestPowerCutAfterCleanStop(t *testing.T) {
 	requireRoot(t)
-	l := newPowerLab(t, "mariadb", "")
+	l := newPowerLab(t, "mariadb")
 	write := l.primary.engine.(*mariadbKit).clientCommand(t.Context(), "mariadb",
 		"--execute=CREATE DATABASE old; CREATE TABLE old.t ENGINE=MyISAM SELECT 'payroll' AS v")
 	l.must(l.primary.space.runInside(write.Run))
@@ -202,11 +202,11 @@ type powerLab struct {
 	primary, mirror *Host // when the pair was last seen armed
 }
 
-func newPowerLab(t *testing.T, engine, mirrorSync string) *powerLab {
+func newPowerLab(t *testing.T, engine string) *powerLab {
 	need.Program(t, "mkfs.xfs")
 	l := startLab(t, Spec{
 		Options: Options{Engine: engine, Namespaces: true, MachineDisks: true},
-		Setup:   Setup{SmallSegments: true, MirrorSync: mirrorSync},
+		Setup:   Setup{SmallSegments: true},
 	})
 	return &powerLab{l.Fleet, t, startWriters(t, l), l.Pair.Hosts[0], l.Pair.Hosts[1]}
 }

@@ -39,7 +39,7 @@ func BenchmarkCommits(b *testing.B) {
 	}{
 		{"asynchronous", SyncMemory, false}, {"memory", SyncMemory, true}, {"disk", SyncDisk, true},
 	} {
-		for _, writers := range []int{1, 8, 32} {
+		for _, writers := range []int{1, 16} {
 			b.Run(fmt.Sprintf("%s/writers=%d", level.name, writers), func(b *testing.B) {
 				measureCommits(b, level.sync, level.held, writers)
 			})

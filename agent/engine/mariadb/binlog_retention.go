@@ -113,7 +113,11 @@ func (e *Engine) logInAtPrimary(ctx context.Context, at sqlconn.ReplicaStatus) (
 	if err != nil {
 		return nil, err
 	}
-	return e.inst.LogIn(ctx, at.Address, password)
+	address := at.Address
+	if peer := e.currentPeer(); isAddressOf(ctx, address, peer) {
+		address = peer.Address // Its certificate is pinned by that.
+	}
+	return e.inst.LogIn(ctx, address, password)
 }
 
 // inheritExpiry records the primary's expiry if it is longer than the default, and reports whether that is a change.

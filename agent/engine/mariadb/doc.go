@@ -29,10 +29,10 @@
 // # History and discarding
 //
 // history.go reports what the copy holds, and discard.go stands before every step that removes data. power_loss.go
-// covers the files that the server does not sync.
+// covers the files that the server does not sync, and catch_up.go the time in which a mirror does not sync its relay log.
 //
 // Copies are compared by the last sequence number of each server ID in GTID domain 0, and if those are equal, by the
-// sum of the other domains. A stopped standby that lost power with mirror_sync: memory reports only an estimate from
+// sum of the other domains. A stopped standby that lost power while it did not sync reports only an estimate from
 // its logs. That is usually too low, because the logs lose more than the tables. It can be too high if, in its last
 // second, the standby rotated a log or applied commits whose timestamps span more than 10 seconds.
 //

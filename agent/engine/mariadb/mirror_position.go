@@ -132,6 +132,9 @@ func (p *mirrorPoller) queryOnce(ctx context.Context, e *Engine, address string)
 	}
 	answer, err := s.PollReplica(ctx, &p.confirming)
 	answer.LastError = "" // The mirror's own agent reports replication errors.
+	if err == nil {
+		err = e.confirmMirrorSync(ctx, s, address)
+	}
 	return answer, err
 }
 

@@ -20,46 +20,71 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // errInconsistent means that a standby's files may not match its position after a power loss.
 var errInconsistent = errors.New("this copy's files cannot be trusted after the reboot")
 
-// hasDurability reports whether a standby runs as mirror_sync says.
+// hasDurability reports whether a standby syncs its files as its role and mirror_sync say.
 func (e *Engine) hasDurability(n instance.Meta) bool {
-	return (n.Boot == "") == (e.cfg.MirrorSync == SyncDisk)
+	async, _ := e.wantedRole()
+	if e.acknowledgesFromDisk(async) {
+		return n.Boot == "" || n.CatchingUp
+	}
+	return n.Boot != "" && !n.CatchingUp
 }
 
-// applyDurability applies mirror_sync to a standby. With memory it stops syncing each applied transaction, so that it
-// can keep up with many writers. A promotion restores syncing before the first commit.
+// acknowledgesFromDisk reports whether a standby must sync a commit first. A replica acknowledges none, and could not
+// keep up with a primary that does not wait for it.
+func (e *Engine) acknowledgesFromDisk(async bool) bool { return !async && e.cfg.MirrorSync == SyncDisk }
+
+// applyDurability applies mirror_sync to a standby. One that need not sync what it receives does not sync what it
+// applies either, so that it can keep up with many writers. A promotion restores syncing before the first commit.
 func (f *rejoin) applyDurability(ctx context.Context) error {
-	relay := "set global sync_relay_log = " + conf.SyncRelayLog(f.cfg.MirrorSync)
-	if f.cfg.MirrorSync != SyncDisk {
-		boot, err := process.BootID()
-		if err != nil {
-			return err
-		}
-		// Record the boot first: after a power loss, the logs may not match the tables.
-		if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = boot }); err != nil {
-			return err
-		}
-		return f.adminConn.ExecAll(ctx, relay, "set global sync_binlog = 0", "set global innodb_flush_log_at_trx_commit = 2")
+	f.relay.catchUp.mu.Lock()
+	defer f.relay.catchUp.mu.Unlock()
+	if f.acknowledgesFromDisk(f.peer.Async) {
+		f.relay.catchUp.rounds.Expire() // It may be far behind.
+		return f.syncEveryWrite(ctx, f.adminConn)
 	}
-	err := f.adminConn.ExecAll(ctx, relay, "set global sync_binlog = 1", "set global innodb_flush_log_at_trx_commit = 1")
+	boot, err := process.BootID()
 	if err != nil {
 		return err
 	}
-	return f.syncRelaxedWrites(ctx)
+	// Record the boot first: after a power loss, the logs may not match the tables.
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Boot, n.CatchingUp = boot, false }); err != nil {
+		return err
+	}
+	err = f.adminConn.ExecAll(ctx, "set global sync_relay_log = "+conf.SyncRelayLog(SyncMemory),
+		"set global sync_binlog = 0", "set global innodb_flush_log_at_trx_commit = 2")
+	if err != nil {
+		return err
+	}
+	return f.adminConn.SetCatchingUp(ctx, false)
+}
+
+// syncEveryWrite makes a mirror sync what it receives and applies, and syncs what it has already.
+func (e *Engine) syncEveryWrite(ctx context.Context, s *sqlconn.Session) error {
+	err := s.ExecAll(ctx, "set global sync_relay_log = "+conf.SyncRelayLog(SyncDisk), "set global sync_binlog = 1",
+		"set global innodb_flush_log_at_trx_commit = 1")
+	if err != nil {
+		return err
+	}
+	if err := e.syncRelaxedWrites(ctx, s); err != nil {
+		return err
+	}
+	return s.SetCatchingUp(ctx, false)
 }
 
 // syncRelaxedWrites syncs what the server wrote with relaxed durability, and then clears the record of that.
-func (e *Engine) syncRelaxedWrites(ctx context.Context) error {
+func (e *Engine) syncRelaxedWrites(ctx context.Context, s *sqlconn.Session) error {
 	was := e.inst.ReadMeta()
 	if was.Boot == "" {
 		return nil
 	}
-	if err := e.adminConn.ExecAll(ctx, "flush local engine logs"); err != nil {
+	if err := s.ExecAll(ctx, "flush local engine logs"); err != nil {
 		return err
 	}
 	logged, errLogged := binlog.Files(was.Binlog)
@@ -72,7 +97,7 @@ func (e *Engine) syncRelaxedWrites(ctx context.Context) error {
 			return err
 		}
 	}
-	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "" })
+	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Boot, n.CatchingUp = "", false })
 }
 
 // recordBoot notes that the server runs during this boot, and whether the last boot ended before its files were

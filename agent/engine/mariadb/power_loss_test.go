@@ -14,6 +14,8 @@ import (
 	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 
+func syncToMemory(c *Config) { c.MirrorSync = SyncMemory }
+
 // losePower kills the server, empties files in its data directory, and makes the next start one after a reboot.
 func (h *host) losePower(emptied ...string) {
 	h.t.Helper()
@@ -32,7 +34,7 @@ func (h *host) losePower(emptied ...string) {
 // empties the files which describe it.
 func TestDiskSync(t *testing.T) {
 	t.Parallel()
-	a, b := newPair(t)
+	a, b := newPair(t, syncToMemory)
 	awaitSameRows(t, a, b)
 	check(t, b.Engine.Close())
 	b.cfg.MirrorSync = SyncDisk
@@ -67,7 +69,7 @@ func TestDiskSync(t *testing.T) {
 // TestPositionAfterPowerLoss: a rebooted mirror reports what a promotion would recover, although its binlog has more.
 func TestPositionAfterPowerLoss(t *testing.T) {
 	t.Parallel()
-	a, b := newPair(t)
+	a, b := newPair(t, syncToMemory)
 	awaitSameRows(t, a, b)
 	b.mustExec("stop slave sql_thread")
 	a.mustExec("insert into shop.t values (1, 'received')")

@@ -60,7 +60,7 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 		emergency.Required("allow_writes", e.checkWrites, e.allowWrites),
 		// The step hold_commits has synced all earlier transactions.
 		emergency.Deferred("record_durable", plain(func(context.Context) error {
-			return e.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "" })
+			return e.inst.UpdateMeta(func(n *instance.Meta) { n.Boot, n.CatchingUp = "", false })
 		})),
 		emergency.Deferred("unblock_clients", func(ctx context.Context, p *promotion) error {
 			if p.serving {
@@ -353,7 +353,7 @@ func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
 			return nil
 		}
 		// No probe commit has synced the former primary's last commits, which it rolls back once this server opens.
-		return e.syncRelaxedWrites(ctx)
+		return e.syncRelaxedWrites(ctx, e.adminConn)
 	}
 	return err
 }
@@ -404,8 +404,8 @@ func (e *Engine) dataLossRisk() string {
 			"acknowledged commits" + accept
 	}
 	if e.rebootedUnsynced(n) {
-		return "this host has rebooted since the mirror last replicated, and mirror_sync is memory: the last commits " +
-			"may not have reached its disk" + accept
+		return "this host has rebooted while it did not sync each commit (as a replica, in a catch-up, or with " +
+			"mirror_sync: memory), so the last commits may not have reached its disk" + accept
 	}
 	return ""
 }

@@ -48,9 +48,11 @@ const (
 
 // relayKeeper is the state of the work on a standby's relay log.
 type relayKeeper struct {
+	catchUp  catchUp
 	rounds   background.Poller[purgeResult]
 	rotating atomic.Bool  // purging is on for one rotation
 	syncing  atomic.Bool  // syncRelayLog is running
+	syncsAll atomic.Bool  // the server syncs each event itself
 	watchdog atomic.Value // string: the run and the session ID of the watchdog, which an earlier agent may have started
 
 	// Only the current round uses these.
@@ -96,7 +98,10 @@ func (e *Engine) observeRelayLog(ctx context.Context, r *process.Run, at *sqlcon
 		return
 	}
 	e.relay.watchdog.Store(r.ID + "/" + settings.Watchdog)
-	e.startRelaySync(ctx, r, settings.Index)
+	e.startRelaySync(ctx, r, settings)
+	if settings.Mirror && e.cfg.MirrorSync == SyncDisk && !e.promoting.Load() {
+		e.observeCatchUp(ctx, r, *at, settings, state)
+	}
 	if !settings.Mirror || !at.Applying || !at.KnowsRelayEnd() || e.promoting.Load() {
 		return
 	}

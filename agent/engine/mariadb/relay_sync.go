@@ -14,32 +14,37 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// With mirror_sync memory, the kernel may keep acknowledged commits in its page cache for half a minute. The agent
-// syncs the relay log from outside the server, so that no commit waits for it. That shortens what a power loss on both
-// hosts can take, but guarantees nothing. The server itself syncs each file that it closes.
+// Unless the server syncs each event, the kernel may keep received commits in its page cache for half a minute. The
+// agent then syncs the relay log from outside the server, so that no commit waits for it. That shortens what a power
+// loss can take, but guarantees nothing. The server itself syncs each file that it closes.
 
 // relaySyncInterval is the time between two syncs of a growing relay log.
 const relaySyncInterval = 100 * time.Millisecond
 
 // startRelaySync starts syncRelayLog on a standby that needs it, unless it is running.
-func (e *Engine) startRelaySync(ctx context.Context, r *process.Run, index string) {
-	if e.cfg.MirrorSync == SyncDisk || e.relay.syncing.Swap(true) {
+func (e *Engine) startRelaySync(ctx context.Context, r *process.Run, settings sqlconn.RelaySettings) {
+	e.relay.syncsAll.Store(settings.SyncsAll)
+	if settings.SyncsAll || e.relay.syncing.Swap(true) {
 		return
 	}
 	e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 		defer e.relay.syncing.Store(false)
-		e.syncRelayLog(ctx, index)
+		e.syncRelayLog(ctx, settings.Index)
 	})
 }
 
-// syncRelayLog syncs the newest file whenever it has grown, until the server is promoted or leaves its pair.
+// syncRelayLog syncs the newest file whenever it has grown, until the server syncs it, is promoted or leaves its pair.
 func (e *Engine) syncRelayLog(ctx context.Context, index string) {
 	var synced binlog.RelayFile
 	failing := false
-	for clock.Sleep(ctx, relaySyncInterval) == nil && e.promoted.Load() == nil && !e.unpaired.Load() {
+	for clock.Sleep(ctx, relaySyncInterval) == nil {
+		if e.relay.syncsAll.Load() || e.promoted.Load() != nil || e.unpaired.Load() {
+			return
+		}
 		files, err := e.inst.RelayFiles(index)
 		if len(files) > 0 {
 			synced, err = syncIfChanged(files[len(files)-1], synced)

@@ -32,6 +32,8 @@ type proof struct {
 	abandoned bool
 	// baseline is the position since which commits have been held with the mirror attached; 0: not set.
 	baseline uint64
+	// pendingSync is shared by the copies of one proof.
+	pendingSync *pendingSync
 }
 
 // HoldCommits makes the primary hold commits for the peer.
@@ -129,7 +131,7 @@ func (e *Engine) watchProbe(
 func (e *Engine) recordProof(r *process.Run, seen sqlconn.SemiSyncStatus, mirror conf.Accounts) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.proof = proof{run: r.ID, alone: seen.Async, mirror: mirror}
+	e.proof = proof{run: r.ID, alone: seen.Async, mirror: mirror, pendingSync: &pendingSync{}}
 }
 
 func (e *Engine) currentProof() proof {
@@ -144,6 +146,7 @@ func (e *Engine) currentProof() proof {
 func (e *Engine) trackCatchUp(proved proof, state *engine.State) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.proof.pendingSync.limitPosition(state)
 	if e.proof != proved || state.Commits != engine.CommitsHeld || !state.Mirror.Attached {
 		e.proof.baseline = 0
 		return false

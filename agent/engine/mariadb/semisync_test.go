@@ -139,7 +139,12 @@ func TestForeignReplica(t *testing.T) {
 // TestPromotionSyncsWithoutProbe promotes a mirror whose foreign replica prevents the probe commit.
 func TestPromotionSyncsWithoutProbe(t *testing.T) {
 	t.Parallel()
-	_, a, b, c := newTrio(t, 0)
+	r, a, b, c := newTrio(t, 0)
+	check(t, b.Engine.Close())
+	b.cfg.MirrorSync = SyncMemory
+	b.openEngine()
+	r.assignRoles(a, b)
+	r.rejoin(b)
 	a.mustExec("create user outsider", "grant replication slave on *.* to outsider")
 	b.awaitPosition(a)
 	c.awaitPosition(a)

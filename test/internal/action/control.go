@@ -340,7 +340,7 @@ func (r *Run) awaitsStoppedPrimary(p *witnessv1.Pair) bool {
 }
 
 // mayRefuseToOpen reports whether a host has a documented reason to stay closed as the primary: it was reverted, or it
-// lost power with mirror_sync: memory before its first commit, after a promotion that the witness cannot take back.
+// lost power while it did not sync, before its first commit, after a promotion that the witness cannot take back.
 // That is a forced one, or a switchover of an exposed pair.
 func (r *Run) mayRefuseToOpen(host string) bool {
 	lostPowerUnopened := func(promoted time.Time) bool {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/check"
 	"github.com/witnessd/witnessd/test/internal/poll"
@@ -105,9 +106,20 @@ func (r *Run) holdOff(s fleet.Site) (release func()) {
 }
 
 func (r *Run) recordPowerLoss(h *fleet.Host) {
-	if r.Config.Engine == "mariadb" && r.Config.MachineDisks && r.Config.Setup.MirrorSync != "disk" {
+	if r.Config.Engine == "mariadb" && r.Config.MachineDisks && !r.syncsEachCommit(h.Name) {
 		r.setbacks = append(r.setbacks, setback{h.Name, time.Now(), time.Now().Add(-writebackDelay), true})
 	}
+}
+
+// syncsEachCommit reports whether a MariaDB host must have on disk what it has received. A replica need not, and neither
+// does the mirror of an exposed pair, which may be catching up.
+func (r *Run) syncsEachCommit(host string) bool {
+	byDefault := r.Config.Setup.MirrorSync == "" && r.Config.Releases == nil
+	if !byDefault && r.Config.Setup.MirrorSync != "disk" {
+		return false
+	}
+	last := r.latest()
+	return last.GetRight() == witnessv1.Right_RIGHT_LEASED && (host == last.GetPrimary() || host == last.GetMirror())
 }
 
 func (r *Run) bootHost(h *fleet.Host) {

@@ -95,7 +95,7 @@ func (r *Run) listPermits() []check.Permit {
 		if own != nil && own.power && other != nil && other.power {
 			has, _ := r.findProgress(h.before.GetPrimary(), time.Now())
 			permits = append(permits, check.Permit{
-				Why: "both hosts lost power with mirror_sync: memory", From: own.to, Until: own.at,
+				Why: "both hosts lost power while the standby did not sync", From: own.to, Until: own.at,
 				Unstated: has.Before(other.at), // the former primary has never rejoined
 			})
 		}

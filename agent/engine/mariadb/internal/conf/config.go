@@ -110,7 +110,7 @@ func Default() Config {
 		OSUser:          "mysql",
 		User:            "root",
 		ReplicationUser: "witness_replication",
-		MirrorSync:      SyncMemory,
+		MirrorSync:      SyncDisk,
 		Rejoin:          Rejoin{AllowClone: true, KeepDiverged: 1},
 	}
 }

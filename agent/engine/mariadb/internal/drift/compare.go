@@ -78,7 +78,7 @@ func exemptions() facts.Policy {
 		// The agent sets these, or has a warning of its own for them.
 		managed = `rpl_semi_sync_master_enabled sync_relay_log slave_parallel_mode slave_max_statement_time
 			slave_max_allowed_packet read_binlog_speed_limit slave_connections_needed_for_purge innodb_fast_shutdown
-			expire_logs_days slave_exec_mode tx_read_only transaction_read_only relay_log_purge`
+			expire_logs_days slave_exec_mode tx_read_only transaction_read_only relay_log_purge sync_relay_log_info`
 		memory = `innodb_buffer_pool_chunk_size innodb_buffer_pool_size_* innodb_log_buffer_size innodb_sort_buffer_size
 			innodb_adaptive_hash_index_* key_buffer_size aria_pagecache_buffer_size query_cache_size table_open_cache*
 			table_definition_cache innodb_open_files thread_cache_size host_cache_size performance_schema_* large_page*

@@ -31,8 +31,10 @@ type Meta struct {
 	Binlog string `json:"binlog,omitempty"`
 	// Relay is the same for the relay log. Earlier releases did not record it.
 	Relay string `json:"relay,omitempty"`
-	// Boot is the ID of the host boot during which a mirror last replicated.
+	// Boot is the ID of the host boot during which a standby has replicated without syncing each commit.
 	Boot string `json:"boot,omitempty"`
+	// CatchingUp is true if a mirror does so only until commits wait for it.
+	CatchingUp bool `json:"catching_up,omitempty"`
 	// Started is the ID of the host boot during which the server last ran.
 	Started string `json:"started,omitempty"`
 	// Synced is the last binlog file of a run whose files were synced after its exit. Unlike a flag, it does not

@@ -19,6 +19,8 @@ type RelaySettings struct {
 	Index      string // the file that lists the log's files
 	Mirror     bool   // the server is set to acknowledge commits
 	Parallel   bool   // worker threads apply the transactions
+	SyncsAll   bool   // it syncs each event
+	CatchingUp bool   // see IsCatchingUp
 	Purge      bool
 	SpaceLimit int64  // in bytes; 0: none
 	IsPurger   bool   // this session has run BecomePurger
@@ -30,6 +32,7 @@ func (s *Session) RelaySettings(ctx context.Context) (RelaySettings, error) {
 	found, err := s.QueryRow(ctx, `select @@global.relay_log_index as name, @@global.slave_parallel_threads as threads,
 		@@global.slave_parallel_mode as mode, @@global.relay_log_purge as purges,
 		@@global.relay_log_space_limit as space_limit, @@global.rpl_semi_sync_slave_enabled as mirror,
+		@@global.sync_relay_log as sync_period, `+catchUpColumn+`,
 		is_used_lock(`+purgerLock+`) = connection_id() as purger, is_used_lock(`+watchdogLock+`) as watchdog`)
 	if err != nil {
 		return RelaySettings{}, fmt.Errorf("read the relay log's settings: %w", err)
@@ -38,6 +41,8 @@ func (s *Session) RelaySettings(ctx context.Context) (RelaySettings, error) {
 		Index:      found["name"],
 		Mirror:     found["mirror"] == "1",
 		Parallel:   found["threads"] != "0" && found["mode"] != "none",
+		SyncsAll:   found["sync_period"] == "1",
+		CatchingUp: found["catching_up"] == "1",
 		Purge:      found["purges"] != "0",
 		SpaceLimit: found.number("space_limit"),
 		IsPurger:   found["purger"] == "1",

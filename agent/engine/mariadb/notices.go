@@ -37,6 +37,7 @@ type notices struct {
 	tables atomic.Pointer[tableScan]
 
 	comparison comparison
+	writers    standbyWriters
 }
 
 // tableScan is a primary's last successful search for tables whose rows a failover can lose.

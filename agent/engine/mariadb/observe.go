@@ -58,6 +58,9 @@ func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 	if r == nil {
 		e.observeFiles(ctx, &state)
 	}
+	if r != nil && state.Role != engine.RolePrimary && !e.unpaired.Load() {
+		state.Writable = e.mayAcceptWrites(ctx, r)
+	}
 	e.observeStamps(ctx, &state)
 	e.lastPosition = state.Position
 	e.observeLossAccepted(r, &state)

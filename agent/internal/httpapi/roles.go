@@ -35,18 +35,21 @@ type endpoint struct {
 func isPrimary(st InstanceStatus, now hold.Instant, _ lagLimit) bool { return st.IsServing(now) }
 
 func listEndpoints() []endpoint {
-	replica := func(st InstanceStatus, now hold.Instant, limit lagLimit) bool { return st.isWithin(limit, now) }
+	// Clients are not sent to a standby that would accept their writes.
+	replica := func(st InstanceStatus, now hold.Instant, limit lagLimit) bool {
+		return st.isWithin(limit, now) && !st.Status.Engine.Writable
+	}
 	return []endpoint{
 		{path: "primary", writes: true, is: isPrimary},
 		{path: "mirror", is: func(st InstanceStatus, _ hold.Instant, _ lagLimit) bool {
-			return st.isFollowing() && !st.Status.Replica
+			return st.isFollowing() && !st.Status.Replica && !st.Status.Engine.Writable
 		}},
 		{path: "replica", lag: true, is: replica},
 		{path: "health", is: func(st InstanceStatus, now hold.Instant, _ lagLimit) bool {
 			return st.IsServing(now) || st.isFollowing()
 		}},
 		{path: "readiness", lag: true, is: func(st InstanceStatus, now hold.Instant, limit lagLimit) bool {
-			return st.IsServing(now) || replica(st, now, limit) && st.Status.Engine.Promotable
+			return st.IsServing(now) || (st.isWithin(limit, now) && st.Status.Engine.Promotable)
 		}},
 		// Patroni's names.
 		{path: "leader", writes: true, is: isPrimary},

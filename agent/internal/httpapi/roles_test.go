@@ -82,6 +82,8 @@ func TestRoleEndpoints(t *testing.T) {
 		{"mirror", mirror, "mirror replica replica?lag=1kB health readiness readiness?lag=1kB"},
 		{"mirror that cannot be promoted", change(mirror, func(st *InstanceStatus) { st.Status.Engine.Promotable = false }),
 			"mirror replica replica?lag=1kB health"},
+		{"mirror that would accept writes", change(mirror, func(st *InstanceStatus) { st.Status.Engine.Writable = true }),
+			"health readiness readiness?lag=1kB"},
 		{"mirror that lags", followingStatus(1001), "mirror replica health readiness"},
 		{"mirror ahead of the partner's report", change(mirror, func(st *InstanceStatus) { st.Peer.Position = 7 }),
 			"mirror replica replica?lag=1kB health readiness readiness?lag=1kB"},

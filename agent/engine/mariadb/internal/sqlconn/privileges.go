@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // Bits of a global privilege in mysql.global_priv.
@@ -25,25 +26,45 @@ type account struct{ user, host string }
 
 // privileged lists the accounts that can commit something which only one host has.
 type privileged struct {
-	writeOnMirror []string // in spite of read_only
+	writeOnMirror []string // in spite of read_only; also procedures that run as such an account
+	writeRemotely []string // those of writeOnMirror that another host can use
 	skipBinlog    []string // with sql_log_bin = 0
 }
 
-// privilegedAccounts finds the accounts with such privileges, granted directly or through roles. It leaves out locked
-// accounts and the local ones of administrators.
-func (s *Session) privilegedAccounts(ctx context.Context, agent string) (privileged, error) {
-	entries, err := s.Query(ctx, `select user, host, json_value(priv, '$.access') as access,
+// noLockWait keeps a frequent query from queuing behind a change of the tables that it reads.
+const noLockWait = "set statement lock_wait_timeout = 0 for "
+
+// RemoteWriters names the accounts and procedures with which a client on another host can write despite read_only.
+func (s *Session) RemoteWriters(ctx context.Context) ([]string, error) {
+	found, err := s.privilegedAccounts(ctx, noLockWait, "")
+	return found.writeRemotely, err
+}
+
+// privilegedAccounts finds the accounts with such privileges, granted directly, through roles or as a proxy. It leaves
+// out locked accounts and the local ones of administrators. prefix may set variables for each statement.
+func (s *Session) privilegedAccounts(ctx context.Context, prefix, agent string) (privileged, error) {
+	entries, err := s.Query(ctx, prefix+`select user, host, json_value(priv, '$.access') as access,
 		json_value(priv, '$.version_id') as version, json_value(priv, '$.is_role') as role,
 		json_value(priv, '$.account_locked') as locked from mysql.global_priv order by 1, 2`)
 	if err != nil {
 		return privileged{}, fmt.Errorf("read the accounts: %w", err)
 	}
-	grants, err := s.Query(ctx, "select user, host, role from mysql.roles_mapping")
+	grants, err := s.Query(ctx, prefix+`select user, host, role as from_user, '' as from_host from mysql.roles_mapping
+		union all select user, host, proxied_user, proxied_host from mysql.proxies_priv`)
 	if err != nil {
-		return privileged{}, fmt.Errorf("read the grants of roles: %w", err)
+		return privileged{}, fmt.Errorf("read the grants of roles and proxies: %w", err)
 	}
+	// A procedure commits with its definer's privileges. Functions, triggers and views commit with the caller's.
+	procedures, err := s.Query(ctx, prefix+`select db, name, definer from mysql.proc
+		where db not in ('mysql', 'sys') and type in ('PROCEDURE', 'PACKAGE BODY') and security_type = 'DEFINER'`)
+	if err != nil {
+		return privileged{}, fmt.Errorf("read the procedures: %w", err)
+	}
+	return findPrivileged(entries, grants, procedures, agent), nil
+}
+
+func findPrivileged(entries, grants, procedures []Row, agent string) (found privileged) {
 	access := effectiveAccess(entries, grants)
-	var found privileged
 	for _, entry := range entries {
 		who := account{entry["user"], entry["host"]}
 		name := "'" + who.user + "'@'" + who.host + "'"
@@ -54,20 +75,32 @@ func (s *Session) privilegedAccounts(ctx context.Context, agent string) (privile
 		}
 		if access[who]&privilegeReadOnlyAdmin != 0 {
 			found.writeOnMirror = append(found.writeOnMirror, name)
+			if !who.isLocal() {
+				found.writeRemotely = append(found.writeRemotely, name)
+			}
 		}
 		if access[who]&(privilegeBinlogAdmin|privilegeSuper) != 0 {
 			found.skipBinlog = append(found.skipBinlog, name)
 		}
 	}
-	return found, nil
+	for _, procedure := range procedures {
+		user, host, _ := strings.CutLast(procedure["definer"], "@")
+		if access[account{user, host}]&privilegeReadOnlyAdmin != 0 {
+			name := "the procedure " + procedure["db"] + "." + procedure["name"]
+			found.writeOnMirror = append(found.writeOnMirror, name)
+			found.writeRemotely = append(found.writeRemotely, name)
+		}
+	}
+	return found
 }
+
+func (a account) isLocal() bool { return slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, a.host) }
 
 func (a account) isLocalAdministrator(agent string) bool {
-	return slices.Contains([]string{"root", "mysql", "mariadb.sys", "debian-sys-maint", agent}, a.user) &&
-		slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, a.host)
+	return a.isLocal() && slices.Contains([]string{"root", "mysql", "mariadb.sys", "debian-sys-maint", agent}, a.user)
 }
 
-// effectiveAccess returns each account's global privileges, with those of all roles that it can assume.
+// effectiveAccess returns each account's global privileges, with those of all roles and accounts that it can assume.
 func effectiveAccess(entries, grants []Row) map[account]uint64 {
 	const splitVersion = 101100 // SUPER granted by an earlier version includes READ_ONLY ADMIN.
 	access := map[account]uint64{}
@@ -81,8 +114,12 @@ func effectiveAccess(entries, grants []Row) map[account]uint64 {
 	for changed := true; changed; {
 		changed = false
 		for _, grant := range grants {
-			who := account{grant["user"], grant["host"]}
-			if more := access[who] | access[account{user: grant["role"]}]; more != access[who] {
+			who, from := account{grant["user"], grant["host"]}, account{grant["from_user"], grant["from_host"]}
+			more := access[who] | access[from]
+			if from.user == "" { // It may be the proxy of any account.
+				more |= privilegeReadOnlyAdmin
+			}
+			if more != access[who] {
 				access[who], changed = more, true
 			}
 		}

@@ -13,11 +13,16 @@ import (
 
 // AccountWarnings names the accounts that can commit rows which only one host has.
 func (s *Session) AccountWarnings(ctx context.Context, agent string) (list []engine.Warning, err error) {
-	accounts, err := s.privilegedAccounts(ctx, agent)
+	accounts, err := s.privilegedAccounts(ctx, "", agent)
 	if who := accounts.writeOnMirror; len(who) > 0 {
+		effect := "and the primary would lack those rows"
+		if len(accounts.writeRemotely) > 0 {
+			effect = "so the kernel fence and the role endpoints keep readers off the standbys"
+		}
 		list = append(list, warning.ReadOnlyBypass.With(
-			textlist.JoinFew(who)+" may write on the mirror despite read_only, and the primary would lack those rows",
-			"revoke READ_ONLY ADMIN, which ALL PRIVILEGES ON *.* includes, from applications and their roles"))
+			textlist.JoinFew(who)+" may write on a standby despite read_only, "+effect,
+			"revoke READ_ONLY ADMIN, which ALL PRIVILEGES ON *.* includes, from applications, their roles and the "+
+				"definers of procedures"))
 	}
 	if who := accounts.skipBinlog; len(who) > 0 {
 		list = append(list, warning.BinlogBypass.With(

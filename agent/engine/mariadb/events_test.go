@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine"
 )
 
 // TestEvents checks that scheduled events run only on the current primary.
@@ -41,8 +43,9 @@ func TestEvents(t *testing.T) {
 		})
 	}
 	ticks(a, "at the primary")
-	c := a.openClient("")
-	check(t, c.RecordEvents(timeoutContext(t, eventTimeout))) // Otherwise the test would have to wait.
+	a.awaitState("has recorded the disabled events", func(engine.State) bool {
+		return b.queryValue("select count(*) from witness_agent.events_off") == "2"
+	})
 	a.crash()
 	b.becomePrimary(a)
 	a.becomeMirror(b)
@@ -61,5 +64,28 @@ func TestEvents(t *testing.T) {
 	ticks(a, "after a switchover")
 	if got := a.queryValue("select count(*) from shop.t where who = 'off'"); got != "0" {
 		t.Errorf("%s rows of an event that is disabled", got)
+	}
+}
+
+// TestEventsChangedBeforeHandover: the next primary gives each event the state that it had at the last moment.
+func TestEventsChangedBeforeHandover(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	const create = "create event shop.%s on schedule every 1 day %s do do 1"
+	a.mustExec(fmt.Sprintf(create, "paused", "enable"), fmt.Sprintf(create, "resumed", "disable"),
+		fmt.Sprintf(create, "parked", "enable"))
+	a.awaitState("has recorded the disabled event", func(engine.State) bool {
+		return b.queryValue("select count(*) from witness_agent.events_off") == "1"
+	})
+	a.mustExec("alter event shop.paused disable", "alter event shop.resumed enable",
+		"alter event shop.parked disable on slave")
+	peer := b.asPeer()
+	peer.Switchover = true
+	_, err := a.HandOver(timeoutContext(t, eventTimeout), peer)
+	check(t, err)
+	b.becomePrimary(a)
+	b.awaitDeferred()
+	if got := b.queryValue("select group_concat(name) from mysql.event where status = 'ENABLED'"); got != "resumed" {
+		t.Errorf("the enabled events are %q, want resumed", got)
 	}
 }

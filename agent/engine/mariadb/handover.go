@@ -178,6 +178,9 @@ func (e *Engine) drain(ctx context.Context, h *handover) error {
 	if err := e.closeClients(ctx, h.run); err != nil {
 		return err
 	}
+	if err := e.recordEventsForHandover(ctx, h.peer); err != nil {
+		return err
+	}
 	found, err := e.adminConn.QueryRow(ctx, "select @@global.gtid_binlog_pos as position")
 	if err != nil {
 		return err

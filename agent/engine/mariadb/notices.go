@@ -38,6 +38,7 @@ type notices struct {
 
 	comparison comparison
 	writers    standbyWriters
+	events     eventRecorder
 }
 
 // tableScan is a primary's last successful search for tables whose rows a failover can lose.
@@ -55,16 +56,15 @@ const noticeInterval = 30 * time.Second
 // latestWarnings returns the cached warnings, and starts the next round if it is due.
 func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run, state *engine.State) []engine.Warning {
 	primary := state.Role == engine.RolePrimary
-	// Without a mirror, a commit would only wait.
-	writes := primary && (state.Commits == engine.CommitsAlone || state.Mirror.Attached)
 	found, status := n.Latest(ctx, background.Check[[]engine.Warning]{
 		Subject: fmt.Sprint(r.ID, primary, state.Following), Start: e.tasks.Until(r.Gone),
 		Interval: noticeInterval, Timeout: noticeInterval, StaleTimeout: noticeInterval + time.Second,
 		Run: func(ctx context.Context) []engine.Warning {
-			return append(e.findNotices(ctx, r, primary, writes), updateWarnings(r)...)
+			return append(e.findNotices(ctx, r, primary), updateWarnings(r)...)
 		},
 	})
-	found = slices.Concat(found, n.listTableWarnings(primary, clock.Now()), e.differenceWarnings(ctx, r, primary))
+	found = slices.Concat(found, n.listTableWarnings(primary, clock.Now()), e.differenceWarnings(ctx, r, primary),
+		e.eventWarnings(ctx, r, state))
 	switch status {
 	case background.Current, background.Pending: // No notice affects readiness, and the first table scan may be slow.
 	case background.Stale: // Only a hanging disk outlasts the round's deadline.
@@ -87,7 +87,7 @@ func (n *notices) listTableWarnings(primary bool, now time.Time) []engine.Warnin
 		"the agent has no recent check of whether all tables are transactional", "")}
 }
 
-func (e *Engine) findNotices(ctx context.Context, r *process.Run, primary, writes bool) (found []engine.Warning) {
+func (e *Engine) findNotices(ctx context.Context, r *process.Run, primary bool) (found []engine.Warning) {
 	add := func(kind *warning.Kind, text, remedy string) {
 		if text != "" {
 			found = append(found, kind.With(text, remedy))
@@ -103,13 +103,6 @@ func (e *Engine) findNotices(ctx context.Context, r *process.Run, primary, write
 			older, errOlder := e.describeOlderVersion(ctx, s)
 			add(warning.VersionOlder, older, "finish the upgrade on this host")
 			return errors.Join(err, errOlder)
-		}
-		// Until the events have their state from the last primary, the table is the only record of it.
-		if writes && e.inst.ReadMeta().Events != eventsAll {
-			if err := s.RecordEvents(ctx); err != nil {
-				add(warning.EventsNotRecorded, "disabled events are not recorded for the next primary, which would enable them: "+
-					err.Error(), "")
-			}
 		}
 		emptied, errEmptied := e.describeEmptiedFiles()
 		add(warning.FilesEmptied, emptied, "switch over if the mirror has them, or repeat the statements that wrote them")

@@ -110,6 +110,7 @@ func (e *Engine) stopDeferred(ctx context.Context) {
 	e.afterPromote.Stop(ctx)
 	e.afterRelease.Stop(ctx)
 	e.health.own.repair.Stop(ctx)
+	e.notices.events.update.Stop(ctx)
 }
 
 // finishPromotion starts the deferred steps.

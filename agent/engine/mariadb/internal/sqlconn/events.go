@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 )
 
@@ -29,42 +28,69 @@ func (s *Session) listEvents(ctx context.Context) (map[event]Row, error) {
 	return found, nil
 }
 
-// recordedEvents returns the events that the last primary recorded as disabled.
-func (s *Session) recordedEvents(ctx context.Context) ([]event, error) {
-	rows, err := s.Query(ctx, "select event_schema, event_name from "+Schema+".events_off")
-	if HasCode(err, CodeNoTable) {
-		return nil, nil
-	}
-	var found []event
+// queryEvents returns the events that a statement lists by event_schema and event_name.
+func (s *Session) queryEvents(ctx context.Context, text string) (map[event]bool, error) {
+	rows, err := s.Query(ctx, text)
+	found := map[event]bool{}
 	for _, one := range rows {
-		found = append(found, event{one["event_schema"], one["event_name"]})
+		found[event{one["event_schema"], one["event_name"]}] = true
 	}
 	return found, err
 }
 
+// recordedEvents returns the events that the last primary recorded as disabled. prefix may set variables.
+func (s *Session) recordedEvents(ctx context.Context, prefix string) (map[event]bool, error) {
+	found, err := s.queryEvents(ctx, prefix+"select event_schema, event_name from "+Schema+".events_off")
+	if HasCode(err, CodeNoTable) {
+		return nil, nil
+	}
+	return found, err
+}
+
+// compareEvents returns the events that do not run on a primary, and those that are recorded as such. mysql.event is
+// much cheaper to read than information_schema.
+func (s *Session) compareEvents(ctx context.Context, prefix string) (off, recorded map[event]bool, err error) {
+	off, err = s.queryEvents(ctx,
+		prefix+"select db as event_schema, name as event_name from mysql.event where status <> 'ENABLED'")
+	if err != nil {
+		return nil, nil, fmt.Errorf("list the disabled events: %w", err)
+	}
+	recorded, err = s.recordedEvents(ctx, prefix)
+	return off, recorded, err
+}
+
+// AreEventsRecorded reports whether RecordEvents would change nothing. It waits for no lock.
+func (s *Session) AreEventsRecorded(ctx context.Context) (bool, error) {
+	off, recorded, err := s.compareEvents(ctx, noLockWait)
+	return err == nil && maps.Equal(off, recorded), err
+}
+
 // RecordEvents records the currently disabled events for the next primary.
 func (s *Session) RecordEvents(ctx context.Context) error {
-	off, err := s.listEvents(ctx)
+	const prefix = "set statement lock_wait_timeout = 1, innodb_lock_wait_timeout = 1 for "
+	off, recorded, err := s.compareEvents(ctx, prefix)
 	if err != nil {
 		return err
-	}
-	maps.DeleteFunc(off, func(_ event, found Row) bool { return found["status"] != "DISABLED" })
-	noted, err := s.recordedEvents(ctx)
-	if err != nil {
-		return err
-	}
-	for _, one := range noted {
-		if _, still := off[one]; !still {
-			err = errors.Join(err, s.Exec(ctx, "delete from "+Schema+".events_off where event_schema = ? and event_name = ?",
-				one.schema, one.name))
-		}
 	}
 	for one := range off {
-		if !slices.Contains(noted, one) {
-			err = errors.Join(err, s.Exec(ctx, "insert into "+Schema+".events_off values (?, ?)", one.schema, one.name))
+		if recorded[one] {
+			continue
+		}
+		if err := s.Exec(ctx, prefix+"replace into "+Schema+".events_off values (?, ?)", one.schema, one.name); err != nil {
+			return err
 		}
 	}
-	return err
+	for one := range recorded {
+		if off[one] {
+			continue
+		}
+		err := s.Exec(ctx, prefix+"delete from "+Schema+".events_off where event_schema = ? and event_name = ?",
+			one.schema, one.name)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // ErrMayRepeat means that an event may be enabled here although it was disabled at the last primary.
@@ -77,12 +103,13 @@ func (s *Session) AlignEvents(ctx context.Context) (failed error) {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrMayRepeat, err)
 	}
-	noted, err := s.recordedEvents(ctx)
+	recorded, err := s.recordedEvents(ctx, "")
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrMayRepeat, err)
 	}
 	for one, found := range all {
-		switch off := slices.Contains(noted, one); {
+		off := recorded[one]
+		switch {
 		case off && found["status"] != "DISABLED":
 			if err := s.alterEvent(ctx, one, found, "disable"); err != nil {
 				return fmt.Errorf("%w: %w", ErrMayRepeat, err)

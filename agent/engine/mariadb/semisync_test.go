@@ -150,7 +150,8 @@ func TestPromotionSyncsWithoutProbe(t *testing.T) {
 	c.awaitPosition(a)
 	_, port, _ := strings.Cut(b.asPeer().Address, ":")
 	c.mustExec("stop slave", "set global rpl_semi_sync_slave_enabled = on",
-		"change master to master_user = 'outsider', master_password = '', master_port = "+port, "start slave")
+		"change master to master_user = 'outsider', master_password = '', master_ssl = 0, "+
+			"master_ssl_verify_server_cert = 0, master_port = "+port, "start slave")
 	status := func(name string) string {
 		return b.queryValue("select variable_value from information_schema.global_status where variable_name = '" + name + "'")
 	}

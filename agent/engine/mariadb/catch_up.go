@@ -23,13 +23,14 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// With mirror_sync disk, the server syncs the relay log after each event; it cannot sync once for a transaction. That is
-// slower than a primary whose commits do not wait. A mirror that is behind such a primary therefore stops syncing, and
-// resumes when it is asked for an acknowledgment.
+// With mirror_sync disk, the server syncs the relay log after each event; it cannot sync once for a transaction. That
+// is slower than a primary whose commits do not wait. A mirror that is behind such a primary therefore stops syncing,
+// and resumes when it is asked for an acknowledgment.
 //
 // The pair must not be armed in between. The mirror sets a flag in its server before it asks whether commits wait, and
 // clears the flag once everything is on disk again. The primary makes commits wait before it reads the flag. So either
-// the mirror sees that commits wait and goes on syncing, or the primary sees the flag and withholds the mirror's position.
+// the mirror sees that commits wait and goes on syncing, or the primary sees the flag and holds back the position that
+// it reports for the mirror.
 
 const (
 	// catchUpCheckInterval is the time between two checks of a mirror that syncs. Any other is checked in every poll.
@@ -163,14 +164,14 @@ func (e *Engine) endCatchUp(ctx context.Context, s *sqlconn.Session) error {
 	return nil
 }
 
-// pendingSync is a primary's doubt, from when its commits begin to wait, whether the mirror is in a catch-up. The mirror
-// cannot begin one while they wait, so one answer settles it.
+// pendingSync is a primary's open question, from when its commits begin to wait, whether the mirror is in a catch-up.
+// The mirror cannot begin one while they wait, so one answer settles it.
 type pendingSync struct {
 	settled atomic.Bool
 	first   uint64 // the first position that was reported with waiting commits; used only by Observe
 }
 
-// limitPosition keeps the mirror's position below the first one until the doubt is settled. The pair is not armed
+// limitPosition keeps the mirror's position below the first one until the question is settled. The pair is not armed
 // before the mirror has reached that position (rule R8).
 func (p *pendingSync) limitPosition(state *engine.State) {
 	if p == nil || p.settled.Load() || state.Commits != engine.CommitsHeld {
@@ -183,7 +184,7 @@ func (p *pendingSync) limitPosition(state *engine.State) {
 	}
 }
 
-// confirmMirrorSync settles that doubt if the mirror is not in a catch-up.
+// confirmMirrorSync settles that question if the mirror is not in a catch-up.
 func (e *Engine) confirmMirrorSync(ctx context.Context, mirror *sqlconn.Session, address string) error {
 	pending := e.currentProof().pendingSync
 	if pending == nil || pending.settled.Load() {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/test/mariadbtest"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
 // TestWritableStandby: a standby counts as writable while a client on another host could get past read_only, or while
@@ -16,7 +16,7 @@ func TestWritableStandby(t *testing.T) {
 	a, b := newPair(t)
 	a.mustExec("create user admin@localhost", "grant all on *.* to admin@localhost", "create user webshop",
 		"create role inner_role", "create role outer_role", "grant read_only admin on *.* to inner_role",
-		"grant inner_role to outer_role", "grant all on shop.* to "+mariadbtest.Client,
+		"grant inner_role to outer_role", "grant all on shop.* to shopper@localhost identified by 'shopper'",
 		"create procedure shop.add_row() sql security invoker insert into shop.t values (1, 'procedure')")
 	isWritable := func(s engine.State) bool { return s.Writable }
 	isReadOnly := func(s engine.State) bool { return !s.Writable }
@@ -47,9 +47,9 @@ func TestWritableStandby(t *testing.T) {
 	a.mustExec("alter procedure shop.add_row sql security definer",
 		"create function shop.add_other() returns int deterministic begin insert into shop.t values (2, 'function'); return 1; end")
 	awaitSameRows(t, a, b)
-	client := b.openClient(mariadbtest.Client)
-	if err := client.Exec(timeoutContext(t, eventTimeout), "do shop.add_other()"); err == nil {
-		t.Error("a function has written on the mirror")
+	client := b.openClient("shopper")
+	if err := client.Exec(timeoutContext(t, eventTimeout), "select shop.add_other()"); !sqlconn.HasCode(err, sqlconn.CodeReadOnly) {
+		t.Errorf("a function that writes on the mirror: %v", err)
 	}
 	check(t, client.Exec(timeoutContext(t, eventTimeout), "call shop.add_row()"))
 }

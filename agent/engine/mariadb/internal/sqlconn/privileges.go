@@ -94,7 +94,9 @@ func findPrivileged(entries, grants, procedures []Row, agent string) (found priv
 	return found
 }
 
-func (a account) isLocal() bool { return slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, a.host) }
+func (a account) isLocal() bool {
+	return slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, a.host)
+}
 
 func (a account) isLocalAdministrator(agent string) bool {
 	return a.isLocal() && slices.Contains([]string{"root", "mysql", "mariadb.sys", "debian-sys-maint", agent}, a.user)

@@ -42,8 +42,8 @@ instances:
       # empty: the agents generate one and share it.
       replication_user: witness_replication
       replication_password_file: ""
-      # TLS for replication: the CA that signed the primary's certificate (empty: no TLS), and the mirror's client
-      # certificate if the primary requires one.
+      # Replication uses TLS, and trusts the certificate that the primary's agent sends. To trust only your own CA, name
+      # it here, with the mirror's client certificate if the primary requires one.
       replication_tls:
         ca: ""
         cert: ""

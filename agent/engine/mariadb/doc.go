@@ -43,6 +43,11 @@
 // A replica is a mirror that does not acknowledge, and shares the mirror's code. The server cannot tell receivers
 // apart, so the primary keeps former mirrors out by their accounts (admission.go).
 //
+// # TLS
+//
+// A server without a certificate gets one from its agent. The agents exchange their servers' certificates and pin them
+// (instance/pins.go), and a standby's server verifies as much as its primary's certificate allows (transport.go).
+//
 // # Readiness
 //
 // Promotion, release and handover are plans (promote.go, release.go, handover.go). Each required step has a

@@ -54,7 +54,7 @@ type Config struct {
 	// ReplicationPasswordFile contains the replication password on its first line. If empty, the agents generate a
 	// password and share it.
 	ReplicationPasswordFile string `yaml:"replication_password_file"`
-	// ReplicationTLS protects the connection of the mirror to its primary.
+	// ReplicationTLS replaces the certificates that the agents exchange.
 	ReplicationTLS TLS `yaml:"replication_tls"`
 
 	// MirrorSync is how durable a commit is on the mirror before the primary acknowledges it.
@@ -85,7 +85,7 @@ const (
 
 // TLS configures TLS for the replication connection.
 type TLS struct {
-	// CA is the CA file that verifies the primary's certificate. Empty disables TLS.
+	// CA is the CA file that verifies the primary's certificate. If it is empty, the primary's agent sends one.
 	CA string `yaml:"ca"`
 	// Cert and Key are the mirror's client certificate and key, if the primary requires them.
 	Cert string `yaml:"cert"`

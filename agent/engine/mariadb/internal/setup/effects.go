@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // Effects describes what joining a pair will change on this host.
@@ -50,6 +51,9 @@ func listEffects(ctx context.Context, c conf.Config) (list []string, err error) 
 	}
 	if include != "" {
 		list = append(list, in.MainFile()+" gets the line: "+include)
+	}
+	if !conf.DecidesTLS(l.Options) {
+		list = append(list, "from the next start on, the server offers TLS with a certificate in "+c.DataDir+agentfile.TLS)
 	}
 	if was, next := cmp.Or(l.Options["bind_address"], "*"), cmp.Or(in.BindAddress(ctx, l.Options), "*"); was != next {
 		list = append(list, "at the next start, bind_address changes from "+was+" to "+next)

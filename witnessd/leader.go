@@ -150,8 +150,10 @@ func (n *Node) lockFormatLevel(ctx context.Context) (unlock func(), err error) {
 
 // disabledFeatures lists the features that are unavailable at a log format level.
 func disabledFeatures(level uint32) []string {
-	missing := []string{
-		"confirming a failover's loss when the former primary rejoins", "leaving sick primaries", "mirror lag timeouts",
+	missing := []string{"--accept-discard", "disposable tables"}
+	if level < 10 {
+		missing = append(missing, "confirming a failover's loss when the former primary rejoins", "leaving sick primaries",
+			"mirror lag timeouts")
 	}
 	if level < 9 {
 		missing = append(missing, "detection of hosts that are older than their pair")

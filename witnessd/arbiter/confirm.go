@@ -146,7 +146,7 @@ func (t *Term) sendAnswer(q *pendingRequest) {
 			Shared:        report.Shared.Revision, Run: run, MirrorDrained: t.mirrorDrained(ps),
 			IncumbentAge: decision.IncumbentAge, PartnerIncarnation: decision.PartnerIncarnation, Challenge: decision.Challenge,
 			SiteCandidate: decision.SiteCandidate, Task: decision.Task, Marks: t.supportedMarks(decision.Marks),
-			SettingsCheck: ps.nextSettingsCheck(host),
+			SettingsCheck: ps.nextSettingsCheck(host), LocalDataCheck: decision.LocalDataCheck,
 		})
 	}
 	for _, id := range q.unmatchedPairs {

@@ -100,6 +100,7 @@ func checkSameSpec(r pair.Record, spec pair.Create) *pair.Refusal {
 	spec.Policy.Strict, spec.Policy.SiteLimit = r.Policy.Strict, r.Policy.SiteLimit
 	spec.Policy.SpareAfter = cmp.Or(spec.Policy.SpareAfter, r.Policy.SpareAfter)
 	spec.Policy.Preference, spec.Policy.Sites = r.Policy.Preference, r.Policy.Sites
+	spec.Policy.DisposableTables = cmp.Or(spec.Policy.DisposableTables, r.Policy.DisposableTables)
 	health := &spec.Policy.Health
 	health.LeaveSick = health.LeaveSick || r.Policy.Health.LeaveSick
 	health.MirrorLagTimeout = cmp.Or(health.MirrorLagTimeout, r.Policy.Health.MirrorLagTimeout)

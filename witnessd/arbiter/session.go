@@ -87,8 +87,9 @@ type PairAnswer struct {
 	Challenge          pair.Instant
 	SiteCandidate      pair.HostID
 	Task               task.Order
-	// Marks is as in [pair.Answer].
-	Marks lineage.Marks
+	// Marks and LocalDataCheck are as in [pair.Answer].
+	Marks          lineage.Marks
+	LocalDataCheck pair.LocalDataCheck
 	// SettingsCheck is the dry run that the host is to do, or nil.
 	SettingsCheck *settingscheck.Order
 }

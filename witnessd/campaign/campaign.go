@@ -104,6 +104,8 @@ type Campaign struct {
 	SiteOff string        // for SiteFailover: the KEY=VALUE site that the operator has confirmed to be off
 	// KeepSynchronous is set for a Drain whose pairs arm again. Any other drain releases commits; see ReleasesCommits.
 	KeepSynchronous bool
+	// AcceptDiscard is passed on to each switchover and restart; see [pair.Procedure].
+	AcceptDiscard bool
 	// AtOnce limits how many pairs the campaign may leave without a ready mirror at the same time.
 	AtOnce  int
 	By      string

@@ -35,6 +35,8 @@ func (c Campaign) Remedy(step Step, r pair.Record) string {
 	switch {
 	case step.State != Failed && step.State != Left:
 		return ""
+	case step.Reason == pair.ReasonWouldDiscard:
+		return "if you accept that, repeat the command with --accept-discard"
 	case c.Kind == SiteSwitch && step.Host == "":
 		return "add a spare there with witnessctl replica add " + r.Name
 	case c.Kind == SiteSwitch:

@@ -12,11 +12,13 @@ func (c Campaign) adminRequest() pair.AdminRequest {
 	if c.Kind == Restart {
 		return c.restartRequest("")
 	}
-	return pair.SwitchoverRequest{Campaign: c.ID, By: c.By, Reason: c.requestReason()}
+	return pair.SwitchoverRequest{Campaign: c.ID, By: c.By, Reason: c.requestReason(), AcceptDiscard: c.AcceptDiscard}
 }
 
 func (c Campaign) restartRequest(replica pair.HostID) pair.AdminRequest {
-	return pair.RestartRequest{Replica: replica, Campaign: c.ID, By: c.By, Reason: c.requestReason()}
+	return pair.RestartRequest{
+		Replica: replica, Campaign: c.ID, By: c.By, Reason: c.requestReason(), AcceptDiscard: c.AcceptDiscard,
+	}
 }
 
 func (c Campaign) exchangeRequest(host pair.HostID) pair.AdminRequest {
@@ -90,6 +92,9 @@ func (c Campaign) checkSwitchover(p Pair, now pair.Instant) *pair.Refusal {
 // would block the switchover counts already, or the pair would be left halfway.
 func (c Campaign) checkFuturePrimary(p Pair, host pair.HostID, now pair.Instant) *pair.Refusal {
 	if bad := c.checkRequest(p, c.exchangeRequest(host), now); bad != nil {
+		return bad
+	}
+	if bad := pair.CheckLocalData(p.Record, p.Watch, now); bad != nil && !c.AcceptDiscard {
 		return bad
 	}
 	do := "fix that first: witnessctl pair show " + p.Record.Name + " explains how"

@@ -213,6 +213,7 @@ func fromCampaign(c campaign.Campaign) *logv1.Campaign {
 		Id: c.ID, Kind: fromEnum[logv1.CampaignKind](c.Kind, logv1.CampaignKind_name), Place: c.Place, Program: c.Program,
 		AtOnce: uint64(c.AtOnce), By: c.By, Reason: c.Reason, StartedMs: c.Started, Steps: fromCampaignSteps(c.Steps),
 		Outcome: fromCampaignOutcome(c.Outcome), To: c.To, SiteOff: c.SiteOff, AtMs: c.At,
+		AcceptDiscard: c.AcceptDiscard,
 	}
 	if c.KeepSynchronous {
 		m.Program += synchronousDrain
@@ -228,7 +229,7 @@ func (d *decoder) decodeCampaign(m *logv1.Campaign) campaign.Campaign {
 		ID: m.GetId(), Kind: toEnum[campaign.Kind](d, m.GetKind(), logv1.CampaignKind_name), Place: m.GetPlace(),
 		Program: m.GetProgram(), AtOnce: int(m.GetAtOnce()), By: m.GetBy(), Reason: m.GetReason(),
 		Started: m.GetStartedMs(), Steps: d.decodeCampaignSteps(m.GetSteps()), To: m.GetTo(), SiteOff: m.GetSiteOff(),
-		At: m.GetAtMs(),
+		At: m.GetAtMs(), AcceptDiscard: m.GetAcceptDiscard(),
 	}
 	c.Program, c.KeepSynchronous = strings.CutSuffix(c.Program, synchronousDrain) // No valid name ends so.
 	for _, h := range m.GetHosts() {

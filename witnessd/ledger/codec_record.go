@@ -107,6 +107,7 @@ func fromProcedure(p pair.Procedure) *logv1.Procedure {
 		By: p.By, Reason: p.Reason, StartedMs: p.Started, Run: p.Run, Campaign: p.Campaign,
 		Off: fromHosts(p.Off), Fence: fromHosts(p.Fence), RollbackCause: p.RollbackCause, LeavesSick: p.LeavesSick,
 		UpgradeVersion: p.Upgrade.Version, UpgradeCheckOnly: p.Upgrade.CheckOnly, UpgradeHold: p.Upgrade.Hold,
+		AcceptDiscard: p.AcceptDiscard,
 	}
 }
 
@@ -118,7 +119,7 @@ func (d *decoder) decodeProcedure(m *logv1.Procedure) pair.Procedure {
 		HostOff: pair.HostID(m.GetHostOff()), Limits: toTexts(m.GetLimits()),
 		By: m.GetBy(), Reason: m.GetReason(), Started: m.GetStartedMs(), Run: m.GetRun(),
 		Campaign: m.GetCampaign(), Off: toHosts(m.GetOff()), Fence: toHosts(m.GetFence()), LeavesSick: m.GetLeavesSick(),
-		RollbackCause: m.GetRollbackCause(), Upgrade: pair.UpgradeOptions{
+		AcceptDiscard: m.GetAcceptDiscard(), RollbackCause: m.GetRollbackCause(), Upgrade: pair.UpgradeOptions{
 			Version: m.GetUpgradeVersion(), CheckOnly: m.GetUpgradeCheckOnly(), Hold: m.GetUpgradeHold(),
 		},
 	}
@@ -163,6 +164,7 @@ func fromPolicy(p pair.Policy) *logv1.Policy {
 		PreferredPrimary: string(p.Preference.Host), FailbackWindow: p.Preference.Window,
 		PrimarySite: p.Sites.Primary, MirrorSite: p.Sites.Mirror, SitesDeclared: p.Sites.Declared,
 		LeaveSick: p.Health.LeaveSick, MirrorLagTimeoutNs: int64(p.Health.MirrorLagTimeout),
+		DisposableTables: p.DisposableTables,
 	}
 }
 
@@ -184,6 +186,8 @@ func (d *decoder) decodePolicy(m *logv1.Policy) pair.Policy {
 			Strict: m.GetStrict(), SpareAfter: time.Duration(m.GetSpareAfterNs()), SiteLimit: time.Duration(m.GetSiteLimitNs()),
 		},
 		Health: pair.HealthPolicy{LeaveSick: m.GetLeaveSick(), MirrorLagTimeout: time.Duration(m.GetMirrorLagTimeoutNs())},
+
+		DisposableTables: m.GetDisposableTables(),
 	}
 }
 

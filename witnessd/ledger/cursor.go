@@ -9,7 +9,7 @@ import (
 )
 
 // Level is the highest log format level that this release can decode. Each level adds entries or fields.
-const Level = 10
+const Level = 11
 
 // levelOverrides is the format level that adds the adoption of break-glass epochs.
 const levelOverrides = 5

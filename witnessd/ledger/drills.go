@@ -19,6 +19,7 @@ func fromDrill(d *pair.Drill) *logv1.Drill {
 		Id: d.ID, Degree: fromEnum[logv1.DrillDegree](d.Degree, logv1.DrillDegree_name),
 		Step: fromEnum[logv1.DrillStep](d.Step, logv1.DrillStep_name), Epoch: uint64(d.Epoch), Home: string(d.Home),
 		Writer: string(d.Writer), By: d.By, Reason: d.Reason, StartedMs: d.Started, Trouble: fromTrouble(d.Trouble),
+		AcceptDiscard: d.AcceptDiscard,
 	}
 }
 
@@ -30,7 +31,7 @@ func (d *decoder) decodeDrill(m *logv1.Drill) *pair.Drill {
 		ID: m.GetId(), Degree: toEnum[pair.Degree](d, m.GetDegree(), logv1.DrillDegree_name),
 		Step: toEnum[pair.DrillStep](d, m.GetStep(), logv1.DrillStep_name), Epoch: pair.Epoch(m.GetEpoch()),
 		Home: pair.HostID(m.GetHome()), Writer: pair.HostID(m.GetWriter()), By: m.GetBy(), Reason: m.GetReason(),
-		Started: m.GetStartedMs(), Trouble: toTrouble(m.GetTrouble()),
+		Started: m.GetStartedMs(), Trouble: toTrouble(m.GetTrouble()), AcceptDiscard: m.GetAcceptDiscard(),
 	}
 }
 

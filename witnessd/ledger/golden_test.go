@@ -169,6 +169,7 @@ func writeGolden(t *testing.T, dir string) {
 	n.writeRestartAndBoots()
 	n.writeExamination()
 	n.writeHealth()
+	n.writeDiscard()
 	var out []byte
 	for _, e := range n.log {
 		out = binary.AppendUvarint(out, e.index)

@@ -9,7 +9,7 @@ func (a *adviser) adviseSickPrimary() {
 	r := a.r
 	leave := advice.Step{Code: advice.LeaveSickPrimary, Host: string(r.Primary), Other: string(r.Mirror), Lossless: true}
 	mayLoseCommits := a.w.explainDoubtOnMirror(*r) != ""
-	if mayLoseCommits || a.hasSickDisk(r.Mirror) || !a.addRequest(leave, SwitchoverRequest{}) {
+	if mayLoseCommits || a.hasSickDisk(r.Mirror) || !a.addRequest(leave, SwitchoverRequest{AcceptDiscard: true}) {
 		a.add(advice.Fix, advice.RepairDisk, r.Primary)
 		return
 	}

@@ -300,6 +300,9 @@ func (r *Record) setPolicy(b SetPolicy) (Fact, *Refusal) {
 		f.Cause += fmt.Sprintf(", leave sick %s, mirror lag timeout %s", either(h.LeaveSick, "on", "off"),
 			either(h.MirrorLagTimeout == 0, "default", h.MirrorLagTimeout.String()))
 	}
+	if before.DisposableTables != b.Policy.DisposableTables { // support bundles keep this text, so it has no names
+		f.Cause += ", disposable tables " + either(b.Policy.DisposableTables == "", "off", "changed")
+	}
 	f.By = b.By
 	return f, nil
 }

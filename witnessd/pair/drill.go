@@ -185,9 +185,12 @@ func (req DrillRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	if bad := CheckDrillRejoin(r, w, req.Degree, now); bad != nil {
 		return nil, bad
 	}
+	if bad := CheckLocalData(r, w, now); bad != nil && !req.AcceptDiscard {
+		return nil, bad
+	}
 	return StartDrill{Drill: Drill{
 		ID: drillPrefix + r.procedureID(), Degree: req.Degree, Step: DrillWriter, Epoch: r.Epoch, Home: r.Primary,
-		Writer: r.Mirror, By: req.By, Reason: req.Reason,
+		Writer: r.Mirror, By: req.By, Reason: req.Reason, AcceptDiscard: req.AcceptDiscard,
 	}}, nil
 }
 
@@ -290,11 +293,15 @@ func advanceDrill(r Record, w Watch, now Instant) Body {
 	if bad := drillAbortReason(r, w); bad != nil {
 		return d.abortWith(bad)
 	}
+	discardsNothing, bad := w.readLocalDataCheck(&r)
 	moved := r.Epoch == d.Epoch+1
 	switch {
+	case bad != nil:
+		return d.abortWith(bad)
 	case now < w.earliestFailback(r):
 		return nil
-	case d.Step == DrillWriter && w.lastKnown(r, d.Writer).drillReport(d).Writing, d.Step == DrillReturn:
+	case d.Step == DrillWriter && discardsNothing && w.lastKnown(r, d.Writer).drillReport(d).Writing,
+		d.Step == DrillReturn:
 		switch bad := d.checkMove(r, w, now); {
 		case bad == nil:
 			return StepDrill{ID: d.ID, Step: d.Step + 1, Cause: d.waitOverText(r)}
@@ -334,7 +341,7 @@ func (d *Drill) checkMove(r Record, w Watch, now Instant) *Refusal {
 	if bad := q.verdict.Refusal(); bad != nil {
 		return bad
 	}
-	return SwitchoverVerdict(r, w, now).Refusal()
+	return switchoverRefusal(r, w, now, waivers{discard: true}) // waiting would not help; see planMove
 }
 
 // drillReport returns the host's report on this drill, or the zero value.
@@ -350,7 +357,7 @@ func (d *Drill) planMove(r Record, w Watch, now Instant) Body {
 	if last := r.Last; last != nil && last.Procedure.Epoch == r.Epoch && OfDrill(last.Procedure.ID) {
 		return d.abortWith(&Refusal{Reason: last.Reason, Detail: "the switchover failed: " + last.Detail})
 	}
-	body, bad := SwitchoverRequest{By: d.By, Reason: "drill " + d.ID}.plan(r, w, now)
+	body, bad := SwitchoverRequest{By: d.By, Reason: "drill " + d.ID, AcceptDiscard: d.AcceptDiscard}.plan(r, w, now)
 	if bad != nil {
 		return d.abortWith(bad)
 	}

@@ -45,6 +45,8 @@ type Drill struct {
 	Started int64 // wall-clock milliseconds, for display only
 	// Trouble is set if the drill was aborted. The drill then only waits for the writer to finish.
 	Trouble *DrillFailure
+	// AcceptDiscard is as in Procedure.
+	AcceptDiscard bool
 }
 
 // DrillFailure is the reason why a drill was aborted.

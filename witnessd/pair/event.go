@@ -88,6 +88,7 @@ type SwitchoverRequest struct {
 	Reason   string
 	// AcceptWarnings waives the precondition that the mirror has no critical warning.
 	AcceptWarnings bool
+	AcceptDiscard  bool // see Procedure
 	LeavesSick     bool // see Procedure
 }
 
@@ -117,17 +118,18 @@ type RestartRequest struct {
 	Campaign  string // see Procedure
 	By        string
 	Reason    string
-	// AcceptWarnings is as in SwitchoverRequest.
-	AcceptWarnings bool
+	// AcceptWarnings and AcceptDiscard are as in SwitchoverRequest.
+	AcceptWarnings, AcceptDiscard bool
 	// Replica restarts only that replica's database.
 	Replica HostID
 }
 
 // DrillRequest asks for a drill.
 type DrillRequest struct {
-	Degree Degree
-	By     string
-	Reason string
+	Degree        Degree
+	By            string
+	Reason        string
+	AcceptDiscard bool // see Procedure
 }
 
 // StopDrillRequest aborts the running drill. A change of primary that has started still completes.
@@ -184,8 +186,9 @@ type RecloneRequest struct {
 // UpgradeRequest starts a major upgrade.
 type UpgradeRequest struct {
 	UpgradeOptions
-	By     string
-	Reason string
+	By            string
+	Reason        string
+	AcceptDiscard bool // see Procedure
 }
 
 // DecideUpgradeRequest continues an upgrade that is on hold, or rolls it back.
@@ -218,6 +221,8 @@ type Answer struct {
 	// Task is the host's part in a reclone or an upgrade.
 	Task  task.Order
 	Marks lineage.Marks
+	// LocalDataCheck is for the primary only.
+	LocalDataCheck LocalDataCheck
 }
 
 // Propose puts a command into the log. Token is not zero if an operator waits for the outcome.

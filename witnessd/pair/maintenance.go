@@ -121,10 +121,12 @@ func advanceMaintenance(r Record, w Watch, now Instant, late bool) (Watch, []Act
 
 // awaitExposure lets no data be touched until no failover is possible and no commit waits for the mirror.
 func awaitExposure(r Record, w *Watch, now Instant, late bool) Body {
-	switch exposed := MirrorIsOptional(r, *w, now) && w.knowsRecord(r, r.Primary); {
+	exposed := MirrorIsOptional(r, *w, now) && w.knowsRecord(r, r.Primary)
+	discardsNothing, _ := w.readLocalDataCheck(&r)
+	switch {
 	case exposed && r.Procedure.Kind == KindReclone:
 		return r.enterStep(StepClone, "the pair is exposed")
-	case exposed:
+	case exposed && discardsNothing:
 		return r.enterStep(StepConvert, "the pair is exposed")
 	case late:
 		return r.failProcedure(ReasonTimedOut,

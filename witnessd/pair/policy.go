@@ -32,6 +32,9 @@ type Policy struct {
 	Preference Preference
 	Sites      Sites
 	Health     HealthPolicy
+	// DisposableTables are the unlogged tables that planned operations may empty, as the operator has written them:
+	// DATABASE.SCHEMA.TABLE, separated by commas, where * matches any text.
+	DisposableTables string
 }
 
 // HealthPolicy holds the settings for hosts that are alive but slow. The zero value is the default.
@@ -94,7 +97,7 @@ func timingProfiles() map[string]Policy {
 
 // ProfileOf returns the name of the timing profile that has these durations, if there is one.
 func ProfileOf(p Policy) (string, bool) {
-	p.Preference, p.Sites, p.Health = Preference{}, Sites{}, HealthPolicy{}
+	p.Preference, p.Sites, p.Health, p.DisposableTables = Preference{}, Sites{}, HealthPolicy{}, ""
 	for name, profile := range timingProfiles() {
 		p.Profile, p.Targets, p.Drills, p.Protection = name, profile.Targets, profile.Drills, Protection{}
 		if p == profile {

@@ -26,7 +26,8 @@ func (req SwitchoverRequest) plan(r Record, w Watch, now Instant) (Body, *Refusa
 		return nil, refuse(ReasonBadSpec, fmt.Sprintf("specify the mirror, %s, or omit the host", r.Mirror),
 			"%s is not a host of pair %s", target, r.Name)
 	}
-	bad := switchoverRefusal(r, w, now, req.AcceptWarnings)
+	waived := waivers{warnings: req.AcceptWarnings, discard: req.AcceptDiscard || req.LeavesSick}
+	bad := switchoverRefusal(r, w, now, waived)
 	if req.LeavesSick {
 		bad = cmp.Or(checkLeavesNoCommit(r, w, now), bad)
 	}
@@ -36,7 +37,7 @@ func (req SwitchoverRequest) plan(r Record, w Watch, now Instant) (Body, *Refusa
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindSwitchover, Step: StepRelease, Epoch: r.Epoch, Target: target,
 		Timeout: r.Policy.ReleaseTimeout, Campaign: req.Campaign, By: req.By, Reason: req.Reason,
-		LeavesSick: req.LeavesSick,
+		LeavesSick: req.LeavesSick, AcceptDiscard: req.AcceptDiscard,
 	}}, nil
 }
 
@@ -151,6 +152,9 @@ func advanceProcedure(r Record, w Watch, op *operation, now Instant) (Watch, []A
 	p := r.Procedure
 	if b := op.planPreemption(r, w, now); b != nil {
 		return propose(r, w, b, 0, nil)
+	}
+	if _, bad := w.readLocalDataCheck(&r); bad != nil {
+		return proposeEnd(r, w, false, bad.Reason, bad.Detail)
 	}
 	if w.requiresBestCopy(&r) {
 		if bad := checkBestCopy(r, w, p.Target, p.HostOff, now); bad != nil {

@@ -60,7 +60,7 @@ func (q *checklist) checksPass(r Record, w Watch, now Instant, name string, fail
 	})
 }
 
-// noCriticalWarning is the one precondition of a switchover that an operator can waive.
+// noCriticalWarning is a precondition of a switchover that an operator can waive.
 func (q *checklist) noCriticalWarning(r Record, w Watch, now Instant) {
 	text := w.Host(&r, r.Mirror, now).Current().Engine.Critical
 	q.require(text == "", "mirror has no critical warning", ReasonCriticalWarning, func() string {
@@ -68,19 +68,26 @@ func (q *checklist) noCriticalWarning(r Record, w Watch, now Instant) {
 	})
 }
 
+// waivers are the preconditions of a switchover that an operator has accepted to fail.
+type waivers struct{ warnings, discard bool }
+
 // switchoverRefusal returns why a switchover may not start, or nil.
-func switchoverRefusal(r Record, w Watch, now Instant, acceptWarnings bool) *Refusal {
-	bad := SwitchoverVerdict(r, w, now).Refusal()
-	switch {
-	case bad == nil:
-	case bad.Reason != ReasonCriticalWarning:
-		bad.Do = "see witnessctl pair explain " + r.Name
-	case acceptWarnings: // it is the last precondition, so all others hold
-		return nil
-	default:
-		bad.Do = "fix that first (witnessctl pair show " + r.Name + " explains how), or add --accept-warnings"
+func switchoverRefusal(r Record, w Watch, now Instant, waived waivers) *Refusal {
+	for _, p := range SwitchoverVerdict(r, w, now).Preconditions {
+		switch {
+		case p.OK:
+		case p.Reason == ReasonCriticalWarning && waived.warnings:
+		case p.Reason == ReasonWouldDiscard && waived.discard:
+		case p.Reason == ReasonCriticalWarning:
+			do := "fix that first (witnessctl pair show " + r.Name + " explains how), or add --accept-warnings"
+			return &Refusal{Reason: p.Reason, Detail: p.Detail, Do: do}
+		case p.Reason == ReasonWouldDiscard:
+			return CheckLocalData(r, w, now)
+		default:
+			return &Refusal{Reason: p.Reason, Detail: p.Detail, Do: "see witnessctl pair explain " + r.Name}
+		}
 	}
-	return bad
+	return nil
 }
 
 // CheckModeChange returns why the pair would refuse a pause, or a resume if it is paused; nil: it would not.

@@ -67,6 +67,7 @@ const (
 	ReasonNoDrill          Reason = "NO_DRILL"
 	ReasonCheckFailed      Reason = "READINESS_CHECK_FAILED"
 	ReasonCriticalWarning  Reason = "CRITICAL_WARNING"
+	ReasonWouldDiscard     Reason = "WOULD_DISCARD"
 	ReasonNoReplicaSupport Reason = "REPLICAS_NOT_SUPPORTED"
 	ReasonReplicaBehind    Reason = "REPLICA_BEHIND"
 	ReasonNoSpare          Reason = "NO_SPARE"

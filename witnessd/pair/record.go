@@ -60,6 +60,8 @@ type Procedure struct {
 
 	// LeavesSick marks a switchover that the witness began because the primary's disk is sick.
 	LeavesSick bool
+	// AcceptDiscard is set if the operator has accepted the loss of the primary's [LocalData].
+	AcceptDiscard bool
 }
 
 // formatTitle names the procedure in the history. See [Record.Apply] before changing the wording.

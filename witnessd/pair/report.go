@@ -75,6 +75,9 @@ type Engine struct {
 	// Risk is a critical warning that refuses no operator's request: a guarantee lacks something, such as a fence, or the
 	// link or the CPU is sick. It is not counted in Critical, because only the condition may depend on it.
 	Risk string
+	// TablesLeft and SlotsLeft are the warnings of a primary with unlogged tables, empty or not, and with logical slots
+	// that do not fail over. SlotsMissing is that of a mirror without a usable copy of a slot that should.
+	TablesLeft, SlotsLeft, SlotsMissing string
 	// Durability is what the warnings say about acknowledged rows.
 	Durability durability.Findings
 
@@ -192,6 +195,7 @@ type Report struct {
 	Examination      lineage.Examination
 
 	Checkpoint             task.Checkpoint // primary: before its handover
+	LocalData              *LocalData      // nil: the engine has none, or the agent is of an earlier release
 	Task                   task.Result
 	CanReclone, CanUpgrade bool // the agent and its engine support these procedures
 

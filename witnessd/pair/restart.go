@@ -45,8 +45,12 @@ func (req RestartRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) 
 		return nil, refuse(ReasonCheckFailed, "fix that first, or pass --accept-warnings",
 			"%s could not replicate after the restart: %s", r.Mirror, mirror.ReconnectBlocked)
 	}
-	if bad := switchoverRefusal(r, w, now, req.AcceptWarnings); bad != nil && target == r.Mirror {
-		if w.lastKnown(r, r.Primary).Report.Engine.RestartBlocked == "" {
+	if bad := checkLocalTables(r, w, now); bad != nil && target == r.Primary && !req.AcceptDiscard {
+		return nil, bad
+	}
+	waived := waivers{warnings: req.AcceptWarnings, discard: req.AcceptDiscard}
+	if bad := switchoverRefusal(r, w, now, waived); bad != nil && target == r.Mirror {
+		if bad.Reason != ReasonWouldDiscard && w.lastKnown(r, r.Primary).Report.Engine.RestartBlocked == "" {
 			bad.Do += "; --interrupt restarts the primary's database in place, with write downtime"
 		}
 		return nil, bad
@@ -54,6 +58,7 @@ func (req RestartRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) 
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindRestart, Step: StepRestart, Epoch: r.Epoch, Target: target,
 		Timeout: r.Policy.PromoteTimeout, Run: s.Report.Engine.Run, Campaign: req.Campaign, By: req.By, Reason: req.Reason,
+		AcceptDiscard: req.AcceptDiscard,
 	}}, nil
 }
 

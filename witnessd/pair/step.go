@@ -231,6 +231,9 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	}
 	a := Answer{Host: e.Host, Task: orderTask(&r, &w, e.Host), Marks: w.Marks(&r)}
 	a.PartnerIncarnation, a.Challenge = incumbentOf(r, &w, r.PeerOf(e.Host), e.Receipt), w.challengeOf(r, e.Host).sent
+	if e.Host == r.Primary {
+		a.LocalDataCheck = w.localDataCheck(&r)
+	}
 	if r.Policy.SiteLimit > 0 && e.Host == r.Primary {
 		a.SiteCandidate = SiteCandidate(r, w, e.Receipt)
 	}

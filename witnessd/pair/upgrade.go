@@ -104,9 +104,13 @@ func (req UpgradeRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) 
 			return nil, refuse(ReasonNotFollowing, "wait until it replicates", "%s has no copy of the database yet", m.Host)
 		}
 	}
+	if bad := checkLocalTables(r, w, now); bad != nil && !req.AcceptDiscard {
+		return nil, bad
+	}
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindUpgrade, Step: StepCheck, Epoch: r.Epoch, Target: r.Primary,
 		Timeout: r.Policy.PromoteTimeout, Upgrade: req.UpgradeOptions, By: req.By, Reason: req.Reason,
+		AcceptDiscard: req.AcceptDiscard,
 	}}, nil
 }
 
@@ -188,7 +192,7 @@ func advanceUpgrade(r Record, w *Watch, now Instant, late bool) Body {
 }
 
 func awaitChecks(r Record, w *Watch, now Instant) Body {
-	all := true
+	all, _ := w.readLocalDataCheck(&r)
 	for _, m := range r.Hosts() {
 		done, failure := readResult(r, w, m.Host, now)
 		if failure != "" {

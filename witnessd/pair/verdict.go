@@ -180,10 +180,14 @@ func operatorAsked(r Record) bool {
 func SwitchoverVerdict(r Record, w Watch, now Instant) Verdict {
 	q := newChecklist(QuestionSwitchover, fmt.Sprintf("could %s take over by a switchover now?", r.Mirror))
 	q.checkSwitchover(r, w, now)
+	if bad := CheckLocalData(r, w, now); bad != nil {
+		q.require(false, "nothing would be discarded", bad.Reason, func() string { return bad.Detail })
+	}
 	return q.verdict
 }
 
-// MaySwitchOver is SwitchoverVerdict without the text, for callers that check thousands of pairs.
+// MaySwitchOver is SwitchoverVerdict without the text, for callers that check thousands of pairs. It disregards the
+// primary's [LocalData].
 func MaySwitchOver(r Record, w Watch, now Instant) bool {
 	q := checklist{brief: true}
 	q.checkSwitchover(r, w, now)

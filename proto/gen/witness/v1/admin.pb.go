@@ -2461,8 +2461,10 @@ type SwitchoverRequest struct {
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Switch over although the mirror reports a critical warning; otherwise that is refused with CRITICAL_WARNING.
 	AcceptWarnings bool `protobuf:"varint,7,opt,name=accept_warnings,json=acceptWarnings,proto3" json:"accept_warnings,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Go ahead although that discards unlogged rows or logical slots; otherwise it is refused with WOULD_DISCARD.
+	AcceptDiscard bool `protobuf:"varint,8,opt,name=accept_discard,json=acceptDiscard,proto3" json:"accept_discard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SwitchoverRequest) Reset() {
@@ -2540,6 +2542,13 @@ func (x *SwitchoverRequest) GetReason() string {
 func (x *SwitchoverRequest) GetAcceptWarnings() bool {
 	if x != nil {
 		return x.AcceptWarnings
+	}
+	return false
+}
+
+func (x *SwitchoverRequest) GetAcceptDiscard() bool {
+	if x != nil {
+		return x.AcceptDiscard
 	}
 	return false
 }
@@ -3321,7 +3330,9 @@ type RestartRequest struct {
 	// Restart although the mirror, which becomes primary, reports a critical warning.
 	AcceptWarnings bool `protobuf:"varint,7,opt,name=accept_warnings,json=acceptWarnings,proto3" json:"accept_warnings,omitempty"`
 	// Restart only this replica's database.
-	Replica       string `protobuf:"bytes,8,opt,name=replica,proto3" json:"replica,omitempty"`
+	Replica string `protobuf:"bytes,8,opt,name=replica,proto3" json:"replica,omitempty"`
+	// Go ahead although that discards unlogged rows or logical slots; otherwise it is refused with WOULD_DISCARD.
+	AcceptDiscard bool `protobuf:"varint,9,opt,name=accept_discard,json=acceptDiscard,proto3" json:"accept_discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3410,6 +3421,13 @@ func (x *RestartRequest) GetReplica() string {
 		return x.Replica
 	}
 	return ""
+}
+
+func (x *RestartRequest) GetAcceptDiscard() bool {
+	if x != nil {
+		return x.AcceptDiscard
+	}
+	return false
 }
 
 // RestartResponse confirms that the operation has begun.
@@ -3875,7 +3893,9 @@ type ExplainDrillRequest struct {
 	// Its name or id.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The kind of drill.
-	Degree        DrillDegree `protobuf:"varint,2,opt,name=degree,proto3,enum=witness.v1.DrillDegree" json:"degree,omitempty"`
+	Degree DrillDegree `protobuf:"varint,2,opt,name=degree,proto3,enum=witness.v1.DrillDegree" json:"degree,omitempty"`
+	// As in StartDrillRequest.
+	AcceptDiscard bool `protobuf:"varint,3,opt,name=accept_discard,json=acceptDiscard,proto3" json:"accept_discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3922,6 +3942,13 @@ func (x *ExplainDrillRequest) GetDegree() DrillDegree {
 		return x.Degree
 	}
 	return DrillDegree_DRILL_DEGREE_UNSPECIFIED
+}
+
+func (x *ExplainDrillRequest) GetAcceptDiscard() bool {
+	if x != nil {
+		return x.AcceptDiscard
+	}
+	return false
 }
 
 // ExplainDrillResponse is the plan of a drill.
@@ -4020,7 +4047,9 @@ type StartDrillRequest struct {
 	// The requester, recorded in the history.
 	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	// The reason, recorded in the history.
-	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Go ahead although that discards unlogged rows or logical slots; otherwise it is refused with WOULD_DISCARD.
+	AcceptDiscard bool `protobuf:"varint,7,opt,name=accept_discard,json=acceptDiscard,proto3" json:"accept_discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4095,6 +4124,13 @@ func (x *StartDrillRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *StartDrillRequest) GetAcceptDiscard() bool {
+	if x != nil {
+		return x.AcceptDiscard
+	}
+	return false
 }
 
 // StartDrillResponse identifies the new drill.
@@ -6667,7 +6703,9 @@ type UpgradeRequest struct {
 	// The requester, recorded in the history.
 	By string `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
 	// The reason, recorded in the history.
-	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Go ahead although that discards unlogged rows; otherwise it is refused with WOULD_DISCARD.
+	AcceptDiscard bool `protobuf:"varint,8,opt,name=accept_discard,json=acceptDiscard,proto3" json:"accept_discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6749,6 +6787,13 @@ func (x *UpgradeRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *UpgradeRequest) GetAcceptDiscard() bool {
+	if x != nil {
+		return x.AcceptDiscard
+	}
+	return false
 }
 
 // UpgradeResponse returns the started procedure.
@@ -7401,7 +7446,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x121\n" +
 	"\x06outage\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x06outage\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x16\n" +
-	"\x06detail\x18\x06 \x01(\tR\x06detail\"\xe4\x01\n" +
+	"\x06detail\x18\x06 \x01(\tR\x06detail\"\x8b\x02\n" +
 	"\x11SwitchoverRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12+\n" +
@@ -7409,7 +7454,8 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x0eexpected_epoch\x18\x04 \x01(\x04R\rexpectedEpoch\x12\x0e\n" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12'\n" +
-	"\x0faccept_warnings\x18\a \x01(\bR\x0eacceptWarnings\"X\n" +
+	"\x0faccept_warnings\x18\a \x01(\bR\x0eacceptWarnings\x12%\n" +
+	"\x0eaccept_discard\x18\b \x01(\bR\racceptDiscard\"X\n" +
 	"\x12SwitchoverResponse\x12\x1c\n" +
 	"\tprocedure\x18\x01 \x01(\tR\tprocedure\x12$\n" +
 	"\x04pair\x18\x02 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xfa\x01\n" +
@@ -7460,7 +7506,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x11expected_revision\x18\x06 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
 	"\x02by\x18\a \x01(\tR\x02by\"9\n" +
 	"\x11ConfigureResponse\x12$\n" +
-	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"\x81\x02\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xa8\x02\n" +
 	"\x0eRestartRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x1c\n" +
 	"\tinterrupt\x18\x02 \x01(\bR\tinterrupt\x12+\n" +
@@ -7469,7 +7515,8 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12'\n" +
 	"\x0faccept_warnings\x18\a \x01(\bR\x0eacceptWarnings\x12\x18\n" +
-	"\areplica\x18\b \x01(\tR\areplica\"U\n" +
+	"\areplica\x18\b \x01(\tR\areplica\x12%\n" +
+	"\x0eaccept_discard\x18\t \x01(\bR\racceptDiscard\"U\n" +
 	"\x0fRestartResponse\x12$\n" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12\x1c\n" +
 	"\tprocedure\x18\x02 \x01(\tR\tprocedure\"\xba\x01\n" +
@@ -7498,23 +7545,25 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
 	"\x02by\x18\x04 \x01(\tR\x02by\"9\n" +
 	"\x11AdoptPairResponse\x12$\n" +
-	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"Z\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"\x81\x01\n" +
 	"\x13ExplainDrillRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12/\n" +
-	"\x06degree\x18\x02 \x01(\x0e2\x17.witness.v1.DrillDegreeR\x06degree\"\xfe\x01\n" +
+	"\x06degree\x18\x02 \x01(\x0e2\x17.witness.v1.DrillDegreeR\x06degree\x12%\n" +
+	"\x0eaccept_discard\x18\x03 \x01(\bR\racceptDiscard\"\xfe\x01\n" +
 	"\x14ExplainDrillResponse\x12$\n" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12-\n" +
 	"\averdict\x18\x02 \x01(\v2\x13.witness.v1.VerdictR\averdict\x12-\n" +
 	"\x04away\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04away\x12-\n" +
 	"\x04home\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04home\x123\n" +
-	"\asilence\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\asilence\"\xd4\x01\n" +
+	"\asilence\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\asilence\"\xfb\x01\n" +
 	"\x11StartDrillRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12/\n" +
 	"\x06degree\x18\x02 \x01(\x0e2\x17.witness.v1.DrillDegreeR\x06degree\x12+\n" +
 	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\x12%\n" +
 	"\x0eexpected_epoch\x18\x04 \x01(\x04R\rexpectedEpoch\x12\x0e\n" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"P\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12%\n" +
+	"\x0eaccept_discard\x18\a \x01(\bR\racceptDiscard\"P\n" +
 	"\x12StartDrillResponse\x12\x14\n" +
 	"\x05drill\x18\x01 \x01(\tR\x05drill\x12$\n" +
 	"\x04pair\x18\x02 \x01(\v2\x10.witness.v1.PairR\x04pair\"c\n" +
@@ -7695,7 +7744,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\"U\n" +
 	"\x0fRecloneResponse\x12$\n" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12\x1c\n" +
-	"\tprocedure\x18\x02 \x01(\tR\tprocedure\"\xc6\x01\n" +
+	"\tprocedure\x18\x02 \x01(\tR\tprocedure\"\xed\x01\n" +
 	"\x0eUpgradeRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1d\n" +
@@ -7704,7 +7753,8 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x04hold\x18\x04 \x01(\bR\x04hold\x12+\n" +
 	"\x11expected_revision\x18\x05 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
 	"\x02by\x18\x06 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\a \x01(\tR\x06reason\"U\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\x12%\n" +
+	"\x0eaccept_discard\x18\b \x01(\bR\racceptDiscard\"U\n" +
 	"\x0fUpgradeResponse\x12$\n" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12\x1c\n" +
 	"\tprocedure\x18\x02 \x01(\tR\tprocedure\"\xb9\x01\n" +

@@ -932,7 +932,7 @@ type PairReport struct {
 	Unmanaged bool `protobuf:"varint,20,opt,name=unmanaged,proto3" json:"unmanaged,omitempty"`
 	// A write lease, held or granted, is outstanding under another pair id.
 	OtherRight bool `protobuf:"varint,21,opt,name=other_right,json=otherRight,proto3" json:"other_right,omitempty"`
-	// The strongest fence in effect: kernel, gate, watchdog, engine.
+	// The strongest fence in effect: kernel, gate, watchdog or none. Release 0.5.0 reports engine for none.
 	FenceLevel string `protobuf:"bytes,22,opt,name=fence_level,json=fenceLevel,proto3" json:"fence_level,omitempty"`
 	// The error that keeps the host from fulfilling its role, with a remedy.
 	Complaint string `protobuf:"bytes,23,opt,name=complaint,proto3" json:"complaint,omitempty"`
@@ -1039,7 +1039,9 @@ type PairReport struct {
 	// The result of that check, for as long as the answers ask for it.
 	SettingsCheck *SettingsCheckResult `protobuf:"bytes,86,opt,name=settings_check,json=settingsCheck,proto3,oneof" json:"settings_check,omitempty"`
 	// The agent's verdict on its host; absent: it has none yet, or is older.
-	Health        *HostHealth `protobuf:"bytes,87,opt,name=health,proto3,oneof" json:"health,omitempty"`
+	Health *HostHealth `protobuf:"bytes,87,opt,name=health,proto3,oneof" json:"health,omitempty"`
+	// What a planned stop of this primary would discard. Absent: the engine has no such data, or the agent is older.
+	LocalData     *LocalData `protobuf:"bytes,110,opt,name=local_data,json=localData,proto3,oneof" json:"local_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1585,6 +1587,159 @@ func (x *PairReport) GetHealth() *HostHealth {
 	return nil
 }
 
+func (x *PairReport) GetLocalData() *LocalData {
+	if x != nil {
+		return x.LocalData
+	}
+	return nil
+}
+
+// LocalData lists what only the primary has, apart from its disposable tables. Each list names only the first few.
+type LocalData struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unlogged tables that have rows, and unlogged sequences that were used, as DATABASE.SCHEMA.NAME.
+	Tables []string `protobuf:"bytes,1,rep,name=tables,proto3" json:"tables,omitempty"`
+	// Logical replication slots that would stay behind.
+	Slots []string `protobuf:"bytes,2,rep,name=slots,proto3" json:"slots,omitempty"`
+	// There may be more than these.
+	Incomplete bool `protobuf:"varint,3,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// Why the look has failed; empty: it has not.
+	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// The Policy.disposable_tables that the look has used.
+	DisposableTables string `protobuf:"bytes,5,opt,name=disposable_tables,json=disposableTables,proto3" json:"disposable_tables,omitempty"`
+	// The LocalDataCheck.id that this answers; empty: it is the result of a periodic look, or there is no result yet.
+	Check         string `protobuf:"bytes,6,opt,name=check,proto3" json:"check,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LocalData) Reset() {
+	*x = LocalData{}
+	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LocalData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LocalData) ProtoMessage() {}
+
+func (x *LocalData) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LocalData.ProtoReflect.Descriptor instead.
+func (*LocalData) Descriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *LocalData) GetTables() []string {
+	if x != nil {
+		return x.Tables
+	}
+	return nil
+}
+
+func (x *LocalData) GetSlots() []string {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
+func (x *LocalData) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+func (x *LocalData) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *LocalData) GetDisposableTables() string {
+	if x != nil {
+		return x.DisposableTables
+	}
+	return ""
+}
+
+func (x *LocalData) GetCheck() string {
+	if x != nil {
+		return x.Check
+	}
+	return ""
+}
+
+// LocalDataCheck asks for a new look. The primary obeys the operation's order to stop only if that finds nothing.
+type LocalDataCheck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies the operation and its step.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The primary keeps its role, and with it its slots.
+	KeepsSlots    bool `protobuf:"varint,2,opt,name=keeps_slots,json=keepsSlots,proto3" json:"keeps_slots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LocalDataCheck) Reset() {
+	*x = LocalDataCheck{}
+	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LocalDataCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LocalDataCheck) ProtoMessage() {}
+
+func (x *LocalDataCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LocalDataCheck.ProtoReflect.Descriptor instead.
+func (*LocalDataCheck) Descriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *LocalDataCheck) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *LocalDataCheck) GetKeepsSlots() bool {
+	if x != nil {
+		return x.KeepsSlots
+	}
+	return false
+}
+
 // Risks are the warnings that something is missing which a guarantee needs, such as a fence. They travel apart from
 // EngineState.warnings, for which nodes of every release refuse planned operations. No operation is refused for a risk.
 type Risks struct {
@@ -1597,7 +1752,7 @@ type Risks struct {
 
 func (x *Risks) Reset() {
 	*x = Risks{}
-	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	mi := &file_witness_v1_agent_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1609,7 +1764,7 @@ func (x *Risks) String() string {
 func (*Risks) ProtoMessage() {}
 
 func (x *Risks) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	mi := &file_witness_v1_agent_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1622,7 +1777,7 @@ func (x *Risks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Risks.ProtoReflect.Descriptor instead.
 func (*Risks) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Risks) GetWarnings() []*Warning {
@@ -1647,7 +1802,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	mi := &file_witness_v1_agent_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1659,7 +1814,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	mi := &file_witness_v1_agent_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1672,7 +1827,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Examination) GetEpoch() uint64 {
@@ -1709,7 +1864,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	mi := &file_witness_v1_agent_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1876,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	mi := &file_witness_v1_agent_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1889,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CheckpointProgress) GetAdvances() uint64 {
@@ -1766,7 +1921,7 @@ type SessionsCut struct {
 
 func (x *SessionsCut) Reset() {
 	*x = SessionsCut{}
-	mi := &file_witness_v1_agent_proto_msgTypes[12]
+	mi := &file_witness_v1_agent_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1778,7 +1933,7 @@ func (x *SessionsCut) String() string {
 func (*SessionsCut) ProtoMessage() {}
 
 func (x *SessionsCut) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[12]
+	mi := &file_witness_v1_agent_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1791,7 +1946,7 @@ func (x *SessionsCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionsCut.ProtoReflect.Descriptor instead.
 func (*SessionsCut) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SessionsCut) GetEpoch() uint64 {
@@ -1832,7 +1987,7 @@ type Delays struct {
 
 func (x *Delays) Reset() {
 	*x = Delays{}
-	mi := &file_witness_v1_agent_proto_msgTypes[13]
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1844,7 +1999,7 @@ func (x *Delays) String() string {
 func (*Delays) ProtoMessage() {}
 
 func (x *Delays) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[13]
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1857,7 +2012,7 @@ func (x *Delays) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delays.ProtoReflect.Descriptor instead.
 func (*Delays) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Delays) GetWitnessMs() uint32 {
@@ -1901,7 +2056,7 @@ type ProgramOrder struct {
 
 func (x *ProgramOrder) Reset() {
 	*x = ProgramOrder{}
-	mi := &file_witness_v1_agent_proto_msgTypes[14]
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2068,7 @@ func (x *ProgramOrder) String() string {
 func (*ProgramOrder) ProtoMessage() {}
 
 func (x *ProgramOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[14]
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2081,7 @@ func (x *ProgramOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramOrder.ProtoReflect.Descriptor instead.
 func (*ProgramOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ProgramOrder) GetCampaign() string {
@@ -1960,7 +2115,7 @@ type ProgramState struct {
 
 func (x *ProgramState) Reset() {
 	*x = ProgramState{}
-	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2127,7 @@ func (x *ProgramState) String() string {
 func (*ProgramState) ProtoMessage() {}
 
 func (x *ProgramState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2140,7 @@ func (x *ProgramState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramState.ProtoReflect.Descriptor instead.
 func (*ProgramState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ProgramState) GetOrder() *ProgramOrder {
@@ -2031,7 +2186,7 @@ type VirtualAddress struct {
 
 func (x *VirtualAddress) Reset() {
 	*x = VirtualAddress{}
-	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	mi := &file_witness_v1_agent_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2198,7 @@ func (x *VirtualAddress) String() string {
 func (*VirtualAddress) ProtoMessage() {}
 
 func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	mi := &file_witness_v1_agent_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2211,7 @@ func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualAddress.ProtoReflect.Descriptor instead.
 func (*VirtualAddress) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *VirtualAddress) GetAddress() string {
@@ -2104,7 +2259,7 @@ type HookResult struct {
 
 func (x *HookResult) Reset() {
 	*x = HookResult{}
-	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	mi := &file_witness_v1_agent_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2271,7 @@ func (x *HookResult) String() string {
 func (*HookResult) ProtoMessage() {}
 
 func (x *HookResult) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	mi := &file_witness_v1_agent_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2284,7 @@ func (x *HookResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HookResult.ProtoReflect.Descriptor instead.
 func (*HookResult) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HookResult) GetSequence() uint64 {
@@ -2215,7 +2370,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_witness_v1_agent_proto_msgTypes[18]
+	mi := &file_witness_v1_agent_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2227,7 +2382,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[18]
+	mi := &file_witness_v1_agent_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2240,7 +2395,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{18}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Answer) GetSequence() uint64 {
@@ -2391,13 +2546,15 @@ type PairAnswer struct {
 	Marks *DataMarks `protobuf:"bytes,70,opt,name=marks,proto3" json:"marks,omitempty"`
 	// A dry run to which the host has yet to respond; absent: none.
 	SettingsCheck *SettingsCheck `protobuf:"bytes,71,opt,name=settings_check,json=settingsCheck,proto3" json:"settings_check,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The primary must look for local data before it stops for the current operation; absent: it need not.
+	LocalDataCheck *LocalDataCheck `protobuf:"bytes,80,opt,name=local_data_check,json=localDataCheck,proto3" json:"local_data_check,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PairAnswer) Reset() {
 	*x = PairAnswer{}
-	mi := &file_witness_v1_agent_proto_msgTypes[19]
+	mi := &file_witness_v1_agent_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2409,7 +2566,7 @@ func (x *PairAnswer) String() string {
 func (*PairAnswer) ProtoMessage() {}
 
 func (x *PairAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[19]
+	mi := &file_witness_v1_agent_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2422,7 +2579,7 @@ func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairAnswer.ProtoReflect.Descriptor instead.
 func (*PairAnswer) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{19}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PairAnswer) GetPair() string {
@@ -2656,6 +2813,13 @@ func (x *PairAnswer) GetSettingsCheck() *SettingsCheck {
 	return nil
 }
 
+func (x *PairAnswer) GetLocalDataCheck() *LocalDataCheck {
+	if x != nil {
+		return x.LocalDataCheck
+	}
+	return nil
+}
+
 // ReplicaLag holds ages at the time of a replica's report, on its own clock. An absent age is unknown.
 type ReplicaLag struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2671,7 +2835,7 @@ type ReplicaLag struct {
 
 func (x *ReplicaLag) Reset() {
 	*x = ReplicaLag{}
-	mi := &file_witness_v1_agent_proto_msgTypes[20]
+	mi := &file_witness_v1_agent_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +2847,7 @@ func (x *ReplicaLag) String() string {
 func (*ReplicaLag) ProtoMessage() {}
 
 func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[20]
+	mi := &file_witness_v1_agent_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +2860,7 @@ func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaLag.ProtoReflect.Descriptor instead.
 func (*ReplicaLag) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{20}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReplicaLag) GetReplayed() *durationpb.Duration {
@@ -2735,7 +2899,7 @@ type TaskOrder struct {
 
 func (x *TaskOrder) Reset() {
 	*x = TaskOrder{}
-	mi := &file_witness_v1_agent_proto_msgTypes[21]
+	mi := &file_witness_v1_agent_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2911,7 @@ func (x *TaskOrder) String() string {
 func (*TaskOrder) ProtoMessage() {}
 
 func (x *TaskOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[21]
+	mi := &file_witness_v1_agent_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +2924,7 @@ func (x *TaskOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOrder.ProtoReflect.Descriptor instead.
 func (*TaskOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{21}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TaskOrder) GetKind() TaskKind {
@@ -2797,7 +2961,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_witness_v1_agent_proto_msgTypes[22]
+	mi := &file_witness_v1_agent_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2809,7 +2973,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[22]
+	mi := &file_witness_v1_agent_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2822,7 +2986,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{22}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TaskResult) GetOrder() *TaskOrder {
@@ -2896,7 +3060,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xa4\x18\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xee\x18\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2983,12 +3147,28 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\vexamination\x18T \x01(\v2\x17.witness.v1.ExaminationH\x02R\vexamination\x88\x01\x01\x12'\n" +
 	"\x0fchecks_settings\x18U \x01(\bR\x0echecksSettings\x12K\n" +
 	"\x0esettings_check\x18V \x01(\v2\x1f.witness.v1.SettingsCheckResultH\x03R\rsettingsCheck\x88\x01\x01\x123\n" +
-	"\x06health\x18W \x01(\v2\x16.witness.v1.HostHealthH\x04R\x06health\x88\x01\x01B\x0f\n" +
+	"\x06health\x18W \x01(\v2\x16.witness.v1.HostHealthH\x04R\x06health\x88\x01\x01\x129\n" +
+	"\n" +
+	"local_data\x18n \x01(\v2\x15.witness.v1.LocalDataH\x05R\tlocalData\x88\x01\x01B\x0f\n" +
 	"\r_sessions_cutB\r\n" +
 	"\v_checkpointB\x0e\n" +
 	"\f_examinationB\x11\n" +
 	"\x0f_settings_checkB\t\n" +
-	"\a_health\"8\n" +
+	"\a_healthB\r\n" +
+	"\v_local_data\"\xb2\x01\n" +
+	"\tLocalData\x12\x16\n" +
+	"\x06tables\x18\x01 \x03(\tR\x06tables\x12\x14\n" +
+	"\x05slots\x18\x02 \x03(\tR\x05slots\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x03 \x01(\bR\n" +
+	"incomplete\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12+\n" +
+	"\x11disposable_tables\x18\x05 \x01(\tR\x10disposableTables\x12\x14\n" +
+	"\x05check\x18\x06 \x01(\tR\x05check\"A\n" +
+	"\x0eLocalDataCheck\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
+	"\vkeeps_slots\x18\x02 \x01(\bR\n" +
+	"keepsSlots\"8\n" +
 	"\x05Risks\x12/\n" +
 	"\bwarnings\x18\x01 \x03(\v2\x13.witness.v1.WarningR\bwarnings\"h\n" +
 	"\vExamination\x12\x14\n" +
@@ -3045,7 +3225,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	" \x01(\x04R\x0fhighestSequence\x12\x1e\n" +
 	"\n" +
 	"superseded\x18\v \x03(\tR\n" +
-	"superseded\"\xfa\t\n" +
+	"superseded\"\xc0\n" +
+	"\n" +
 	"\n" +
 	"PairAnswer\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
@@ -3082,7 +3263,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"site_armed\x18- \x01(\bR\tsiteArmed\x12)\n" +
 	"\x04task\x18. \x01(\v2\x15.witness.v1.TaskOrderR\x04task\x12+\n" +
 	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\x12@\n" +
-	"\x0esettings_check\x18G \x01(\v2\x19.witness.v1.SettingsCheckR\rsettingsCheck\"\xad\x01\n" +
+	"\x0esettings_check\x18G \x01(\v2\x19.witness.v1.SettingsCheckR\rsettingsCheck\x12D\n" +
+	"\x10local_data_check\x18P \x01(\v2\x1a.witness.v1.LocalDataCheckR\x0elocalDataCheck\"\xad\x01\n" +
 	"\n" +
 	"ReplicaLag\x125\n" +
 	"\breplayed\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\breplayed\x123\n" +
@@ -3135,7 +3317,7 @@ func file_witness_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_witness_v1_agent_proto_goTypes = []any{
 	(Request)(0),                // 0: witness.v1.Request
 	(SiteRequest)(0),            // 1: witness.v1.SiteRequest
@@ -3149,112 +3331,116 @@ var file_witness_v1_agent_proto_goTypes = []any{
 	(*Heartbeat)(nil),           // 9: witness.v1.Heartbeat
 	(*Pulse)(nil),               // 10: witness.v1.Pulse
 	(*PairReport)(nil),          // 11: witness.v1.PairReport
-	(*Risks)(nil),               // 12: witness.v1.Risks
-	(*Examination)(nil),         // 13: witness.v1.Examination
-	(*CheckpointProgress)(nil),  // 14: witness.v1.CheckpointProgress
-	(*SessionsCut)(nil),         // 15: witness.v1.SessionsCut
-	(*Delays)(nil),              // 16: witness.v1.Delays
-	(*ProgramOrder)(nil),        // 17: witness.v1.ProgramOrder
-	(*ProgramState)(nil),        // 18: witness.v1.ProgramState
-	(*VirtualAddress)(nil),      // 19: witness.v1.VirtualAddress
-	(*HookResult)(nil),          // 20: witness.v1.HookResult
-	(*Answer)(nil),              // 21: witness.v1.Answer
-	(*PairAnswer)(nil),          // 22: witness.v1.PairAnswer
-	(*ReplicaLag)(nil),          // 23: witness.v1.ReplicaLag
-	(*TaskOrder)(nil),           // 24: witness.v1.TaskOrder
-	(*TaskResult)(nil),          // 25: witness.v1.TaskResult
-	(*durationpb.Duration)(nil), // 26: google.protobuf.Duration
-	(*ClusterReport)(nil),       // 27: witness.v1.ClusterReport
-	(*Member)(nil),              // 28: witness.v1.Member
-	(*EngineState)(nil),         // 29: witness.v1.EngineState
-	(*SharedState)(nil),         // 30: witness.v1.SharedState
-	(*DrillState)(nil),          // 31: witness.v1.DrillState
-	(*Replica)(nil),             // 32: witness.v1.Replica
-	(*DataMarks)(nil),           // 33: witness.v1.DataMarks
-	(*SettingsCheckResult)(nil), // 34: witness.v1.SettingsCheckResult
-	(*HostHealth)(nil),          // 35: witness.v1.HostHealth
-	(*Warning)(nil),             // 36: witness.v1.Warning
-	(*ClusterAnswer)(nil),       // 37: witness.v1.ClusterAnswer
-	(Stage)(0),                  // 38: witness.v1.Stage
-	(Right)(0),                  // 39: witness.v1.Right
-	(Mode)(0),                   // 40: witness.v1.Mode
-	(*Policy)(nil),              // 41: witness.v1.Policy
-	(*Procedure)(nil),           // 42: witness.v1.Procedure
-	(*Shared)(nil),              // 43: witness.v1.Shared
-	(*DrillOrder)(nil),          // 44: witness.v1.DrillOrder
-	(*SettingsCheck)(nil),       // 45: witness.v1.SettingsCheck
+	(*LocalData)(nil),           // 12: witness.v1.LocalData
+	(*LocalDataCheck)(nil),      // 13: witness.v1.LocalDataCheck
+	(*Risks)(nil),               // 14: witness.v1.Risks
+	(*Examination)(nil),         // 15: witness.v1.Examination
+	(*CheckpointProgress)(nil),  // 16: witness.v1.CheckpointProgress
+	(*SessionsCut)(nil),         // 17: witness.v1.SessionsCut
+	(*Delays)(nil),              // 18: witness.v1.Delays
+	(*ProgramOrder)(nil),        // 19: witness.v1.ProgramOrder
+	(*ProgramState)(nil),        // 20: witness.v1.ProgramState
+	(*VirtualAddress)(nil),      // 21: witness.v1.VirtualAddress
+	(*HookResult)(nil),          // 22: witness.v1.HookResult
+	(*Answer)(nil),              // 23: witness.v1.Answer
+	(*PairAnswer)(nil),          // 24: witness.v1.PairAnswer
+	(*ReplicaLag)(nil),          // 25: witness.v1.ReplicaLag
+	(*TaskOrder)(nil),           // 26: witness.v1.TaskOrder
+	(*TaskResult)(nil),          // 27: witness.v1.TaskResult
+	(*durationpb.Duration)(nil), // 28: google.protobuf.Duration
+	(*ClusterReport)(nil),       // 29: witness.v1.ClusterReport
+	(*Member)(nil),              // 30: witness.v1.Member
+	(*EngineState)(nil),         // 31: witness.v1.EngineState
+	(*SharedState)(nil),         // 32: witness.v1.SharedState
+	(*DrillState)(nil),          // 33: witness.v1.DrillState
+	(*Replica)(nil),             // 34: witness.v1.Replica
+	(*DataMarks)(nil),           // 35: witness.v1.DataMarks
+	(*SettingsCheckResult)(nil), // 36: witness.v1.SettingsCheckResult
+	(*HostHealth)(nil),          // 37: witness.v1.HostHealth
+	(*Warning)(nil),             // 38: witness.v1.Warning
+	(*ClusterAnswer)(nil),       // 39: witness.v1.ClusterAnswer
+	(Stage)(0),                  // 40: witness.v1.Stage
+	(Right)(0),                  // 41: witness.v1.Right
+	(Mode)(0),                   // 42: witness.v1.Mode
+	(*Policy)(nil),              // 43: witness.v1.Policy
+	(*Procedure)(nil),           // 44: witness.v1.Procedure
+	(*Shared)(nil),              // 45: witness.v1.Shared
+	(*DrillOrder)(nil),          // 46: witness.v1.DrillOrder
+	(*SettingsCheck)(nil),       // 47: witness.v1.SettingsCheck
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
 	5,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
 	9,  // 1: witness.v1.SessionRequest.heartbeat:type_name -> witness.v1.Heartbeat
 	6,  // 2: witness.v1.SessionResponse.welcome:type_name -> witness.v1.Welcome
-	21, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
+	23, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
 	8,  // 4: witness.v1.SessionResponse.nudge:type_name -> witness.v1.Nudge
 	7,  // 5: witness.v1.Welcome.nodes:type_name -> witness.v1.WitnessNode
-	26, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
+	28, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
 	11, // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
 	10, // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
-	26, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
-	27, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
-	28, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
-	26, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
+	28, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
+	29, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
+	30, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
+	28, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
 	0,  // 13: witness.v1.PairReport.request:type_name -> witness.v1.Request
-	26, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
-	26, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
-	29, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
-	20, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
-	30, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
-	19, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
-	31, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
-	18, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
-	26, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
-	32, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
-	23, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
+	28, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
+	28, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
+	31, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
+	22, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
+	32, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
+	21, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
+	33, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
+	20, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
+	28, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
+	34, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
+	25, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
 	1,  // 25: witness.v1.PairReport.site_request:type_name -> witness.v1.SiteRequest
-	26, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
-	25, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
-	16, // 28: witness.v1.PairReport.delays:type_name -> witness.v1.Delays
-	33, // 29: witness.v1.PairReport.marks:type_name -> witness.v1.DataMarks
-	15, // 30: witness.v1.PairReport.sessions_cut:type_name -> witness.v1.SessionsCut
-	14, // 31: witness.v1.PairReport.checkpoint:type_name -> witness.v1.CheckpointProgress
-	12, // 32: witness.v1.PairReport.risks:type_name -> witness.v1.Risks
-	13, // 33: witness.v1.PairReport.examination:type_name -> witness.v1.Examination
-	34, // 34: witness.v1.PairReport.settings_check:type_name -> witness.v1.SettingsCheckResult
-	35, // 35: witness.v1.PairReport.health:type_name -> witness.v1.HostHealth
-	36, // 36: witness.v1.Risks.warnings:type_name -> witness.v1.Warning
-	17, // 37: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	26, // 38: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	22, // 39: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	26, // 40: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	37, // 41: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
-	38, // 42: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	39, // 43: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	40, // 44: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	41, // 45: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	26, // 46: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	42, // 47: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	28, // 48: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	26, // 49: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	43, // 50: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	44, // 51: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	17, // 52: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	26, // 53: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	32, // 54: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
-	24, // 55: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
-	33, // 56: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
-	45, // 57: witness.v1.PairAnswer.settings_check:type_name -> witness.v1.SettingsCheck
-	26, // 58: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
-	26, // 59: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
-	26, // 60: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
-	2,  // 61: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
-	24, // 62: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
-	3,  // 63: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	4,  // 64: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	64, // [64:65] is the sub-list for method output_type
-	63, // [63:64] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	28, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
+	27, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
+	18, // 28: witness.v1.PairReport.delays:type_name -> witness.v1.Delays
+	35, // 29: witness.v1.PairReport.marks:type_name -> witness.v1.DataMarks
+	17, // 30: witness.v1.PairReport.sessions_cut:type_name -> witness.v1.SessionsCut
+	16, // 31: witness.v1.PairReport.checkpoint:type_name -> witness.v1.CheckpointProgress
+	14, // 32: witness.v1.PairReport.risks:type_name -> witness.v1.Risks
+	15, // 33: witness.v1.PairReport.examination:type_name -> witness.v1.Examination
+	36, // 34: witness.v1.PairReport.settings_check:type_name -> witness.v1.SettingsCheckResult
+	37, // 35: witness.v1.PairReport.health:type_name -> witness.v1.HostHealth
+	12, // 36: witness.v1.PairReport.local_data:type_name -> witness.v1.LocalData
+	38, // 37: witness.v1.Risks.warnings:type_name -> witness.v1.Warning
+	19, // 38: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	28, // 39: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	24, // 40: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	28, // 41: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	39, // 42: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
+	40, // 43: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	41, // 44: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	42, // 45: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	43, // 46: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	28, // 47: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	44, // 48: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	30, // 49: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	28, // 50: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	45, // 51: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	46, // 52: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	19, // 53: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	28, // 54: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	34, // 55: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	26, // 56: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
+	35, // 57: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
+	47, // 58: witness.v1.PairAnswer.settings_check:type_name -> witness.v1.SettingsCheck
+	13, // 59: witness.v1.PairAnswer.local_data_check:type_name -> witness.v1.LocalDataCheck
+	28, // 60: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	28, // 61: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	28, // 62: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 63: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
+	26, // 64: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
+	3,  // 65: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	4,  // 66: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	66, // [66:67] is the sub-list for method output_type
+	65, // [65:66] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }
@@ -3283,7 +3469,7 @@ func file_witness_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_agent_proto_rawDesc), len(file_witness_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -189,7 +189,9 @@ type CampaignOrder struct {
 	// power-off delays no commit. Those pairs cannot fail over meanwhile. Otherwise they arm again.
 	ReleaseCommits bool `protobuf:"varint,10,opt,name=release_commits,json=releaseCommits,proto3" json:"release_commits,omitempty"`
 	// Restart: replaces pairs, which must be empty. An earlier release thus refuses the order with BAD_REQUEST.
-	Selector      *PairSelector `protobuf:"bytes,11,opt,name=selector,proto3" json:"selector,omitempty"`
+	Selector *PairSelector `protobuf:"bytes,11,opt,name=selector,proto3" json:"selector,omitempty"`
+	// Go ahead although that discards unlogged rows or logical slots; otherwise it is refused with WOULD_DISCARD.
+	AcceptDiscard bool `protobuf:"varint,12,opt,name=accept_discard,json=acceptDiscard,proto3" json:"accept_discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -299,6 +301,13 @@ func (x *CampaignOrder) GetSelector() *PairSelector {
 		return x.Selector
 	}
 	return nil
+}
+
+func (x *CampaignOrder) GetAcceptDiscard() bool {
+	if x != nil {
+		return x.AcceptDiscard
+	}
+	return false
 }
 
 // PairSelector selects among the pairs that the caller may see. One that matches no pair is refused.
@@ -1415,7 +1424,7 @@ var File_witness_v1_campaign_proto protoreflect.FileDescriptor
 const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\n" +
 	"\x19witness/v1/campaign.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xdb\x02\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x82\x03\n" +
 	"\rCampaignOrder\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.witness.v1.CampaignKindR\x04kind\x12\x14\n" +
 	"\x05where\x18\x02 \x03(\tR\x05where\x12\x14\n" +
@@ -1429,7 +1438,8 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\bsite_off\x18\t \x01(\tR\asiteOff\x12'\n" +
 	"\x0frelease_commits\x18\n" +
 	" \x01(\bR\x0ereleaseCommits\x124\n" +
-	"\bselector\x18\v \x01(\v2\x18.witness.v1.PairSelectorR\bselector\"S\n" +
+	"\bselector\x18\v \x01(\v2\x18.witness.v1.PairSelectorR\bselector\x12%\n" +
+	"\x0eaccept_discard\x18\f \x01(\bR\racceptDiscard\"S\n" +
 	"\fPairSelector\x12\x1a\n" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12'\n" +
 	"\x0frestart_pending\x18\x02 \x01(\bR\x0erestartPending\"\xa4\x03\n" +

@@ -528,6 +528,8 @@ const (
 	Reason_REASON_LEFT_SICK_RECENTLY Reason = 132
 	// A sick primary is not left, because the disks of many hosts have turned sick together, or may have.
 	Reason_REASON_MANY_HOSTS_SICK Reason = 133
+	// The operation would discard unlogged rows or logical slots, and `accept_discard` is not set.
+	Reason_REASON_WOULD_DISCARD Reason = 140
 )
 
 // Enum value maps for Reason.
@@ -651,6 +653,7 @@ var (
 		131: "REASON_MIRROR_NOT_WELL",
 		132: "REASON_LEFT_SICK_RECENTLY",
 		133: "REASON_MANY_HOSTS_SICK",
+		140: "REASON_WOULD_DISCARD",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":                  0,
@@ -771,6 +774,7 @@ var (
 		"REASON_MIRROR_NOT_WELL":              131,
 		"REASON_LEFT_SICK_RECENTLY":           132,
 		"REASON_MANY_HOSTS_SICK":              133,
+		"REASON_WOULD_DISCARD":                140,
 	}
 )
 
@@ -864,7 +868,7 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x19EVENT_KIND_CLUSTER_FORCED\x104\x12\x1e\n" +
 	"\x1aEVENT_KIND_CLUSTER_CHANGED\x105\x12\x1e\n" +
 	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106\x12\x1b\n" +
-	"\x17EVENT_KIND_LOSS_CHECKED\x107*\x93\x19\n" +
+	"\x17EVENT_KIND_LOSS_CHECKED\x107*\xae\x19\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10REASON_NO_LEADER\x10\x01\x12\x15\n" +
@@ -984,7 +988,8 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x10REASON_HOST_SICK\x10\x82\x01\x12\x1b\n" +
 	"\x16REASON_MIRROR_NOT_WELL\x10\x83\x01\x12\x1e\n" +
 	"\x19REASON_LEFT_SICK_RECENTLY\x10\x84\x01\x12\x1b\n" +
-	"\x16REASON_MANY_HOSTS_SICK\x10\x85\x01B\xa2\x01\n" +
+	"\x16REASON_MANY_HOSTS_SICK\x10\x85\x01\x12\x19\n" +
+	"\x14REASON_WOULD_DISCARD\x10\x8c\x01B\xa2\x01\n" +
 	"\x0ecom.witness.v1B\n" +
 	"CodesProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +

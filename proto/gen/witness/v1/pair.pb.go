@@ -837,6 +837,9 @@ type Policy struct {
 	// How long commits wait for a mirror that is behind but advances; zero: 30 seconds. Absent in a response: zero; in a
 	// request: unchanged.
 	MirrorLagTimeout *durationpb.Duration `protobuf:"bytes,28,opt,name=mirror_lag_timeout,json=mirrorLagTimeout,proto3" json:"mirror_lag_timeout,omitempty"`
+	// The unlogged tables that planned operations may empty: DATABASE.SCHEMA.TABLE, separated by commas, where * matches
+	// any text. Absent in a response: none; in a request: unchanged.
+	DisposableTables *string `protobuf:"bytes,29,opt,name=disposable_tables,json=disposableTables,proto3,oneof" json:"disposable_tables,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -995,6 +998,13 @@ func (x *Policy) GetMirrorLagTimeout() *durationpb.Duration {
 		return x.MirrorLagTimeout
 	}
 	return nil
+}
+
+func (x *Policy) GetDisposableTables() string {
+	if x != nil && x.DisposableTables != nil {
+		return *x.DisposableTables
+	}
+	return ""
 }
 
 // Member is one host's half of a pair.
@@ -2214,7 +2224,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x120\n" +
-	"\x05ended\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\xe1\a\n" +
+	"\x05ended\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\xa9\b\n" +
 	"\x06Policy\x12\x18\n" +
 	"\aprofile\x18\x01 \x01(\tR\aprofile\x127\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\theartbeat\x12/\n" +
@@ -2235,12 +2245,14 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x05sites\x18\x1a \x01(\tH\x03R\x05sites\x88\x01\x01\x12\"\n" +
 	"\n" +
 	"leave_sick\x18\x1b \x01(\bH\x04R\tleaveSick\x88\x01\x01\x12G\n" +
-	"\x12mirror_lag_timeout\x18\x1c \x01(\v2\x19.google.protobuf.DurationR\x10mirrorLagTimeoutB\t\n" +
+	"\x12mirror_lag_timeout\x18\x1c \x01(\v2\x19.google.protobuf.DurationR\x10mirrorLagTimeout\x120\n" +
+	"\x11disposable_tables\x18\x1d \x01(\tH\x05R\x10disposableTables\x88\x01\x01B\t\n" +
 	"\a_strictB\x14\n" +
 	"\x12_preferred_primaryB\x12\n" +
 	"\x10_failback_windowB\b\n" +
 	"\x06_sitesB\r\n" +
-	"\v_leave_sick\"\xcf\x01\n" +
+	"\v_leave_sickB\x14\n" +
+	"\x12_disposable_tables\"\xcf\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12!\n" +

@@ -3411,7 +3411,9 @@ type Drill struct {
 	// When it started, for display.
 	StartedMs int64 `protobuf:"varint,9,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
 	// Why the drill is being aborted; absent otherwise.
-	Trouble       *Trouble `protobuf:"bytes,10,opt,name=trouble,proto3" json:"trouble,omitempty"`
+	Trouble *Trouble `protobuf:"bytes,10,opt,name=trouble,proto3" json:"trouble,omitempty"`
+	// An operator has accepted the loss of the primary's unlogged rows and logical slots. Since level 11.
+	AcceptDiscard bool `protobuf:"varint,11,opt,name=accept_discard,json=acceptDiscard,proto3" json:"accept_discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3514,6 +3516,13 @@ func (x *Drill) GetTrouble() *Trouble {
 		return x.Trouble
 	}
 	return nil
+}
+
+func (x *Drill) GetAcceptDiscard() bool {
+	if x != nil {
+		return x.AcceptDiscard
+	}
+	return false
 }
 
 // Trouble is the reason for an abort.
@@ -4766,7 +4775,9 @@ type Campaign struct {
 	// Site failover: the site (KEY=VALUE) whose hosts the operator has confirmed to be off. Since level 6.
 	SiteOff string `protobuf:"bytes,13,opt,name=site_off,json=siteOff,proto3" json:"site_off,omitempty"`
 	// No step starts before this wall-clock time; 0: not scheduled. Since level 8.
-	AtMs          int64 `protobuf:"varint,14,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	AtMs int64 `protobuf:"varint,14,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// An operator has accepted the loss of the primary's unlogged rows and logical slots. Since level 11.
+	AcceptDiscard bool `protobuf:"varint,15,opt,name=accept_discard,json=acceptDiscard,proto3" json:"accept_discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4897,6 +4908,13 @@ func (x *Campaign) GetAtMs() int64 {
 		return x.AtMs
 	}
 	return 0
+}
+
+func (x *Campaign) GetAcceptDiscard() bool {
+	if x != nil {
+		return x.AcceptDiscard
+	}
+	return false
 }
 
 // CampaignHost is one host of a campaign.
@@ -5465,8 +5483,10 @@ type Policy struct {
 	LeaveSick bool `protobuf:"varint,19,opt,name=leave_sick,json=leaveSick,proto3" json:"leave_sick,omitempty"`
 	// How long commits wait for a mirror that is behind but advances. 0: 30 seconds. Since level 10.
 	MirrorLagTimeoutNs int64 `protobuf:"varint,20,opt,name=mirror_lag_timeout_ns,json=mirrorLagTimeoutNs,proto3" json:"mirror_lag_timeout_ns,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The unlogged tables that planned operations may empty, as the operator has written them. Since level 11.
+	DisposableTables string `protobuf:"bytes,21,opt,name=disposable_tables,json=disposableTables,proto3" json:"disposable_tables,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -5639,6 +5659,13 @@ func (x *Policy) GetMirrorLagTimeoutNs() int64 {
 	return 0
 }
 
+func (x *Policy) GetDisposableTables() string {
+	if x != nil {
+		return x.DisposableTables
+	}
+	return ""
+}
+
 // Pause records who paused automatic failover, and why.
 type Pause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5740,7 +5767,9 @@ type Procedure struct {
 	// Why the upgrade is being rolled back. Since level 8.
 	RollbackCause string `protobuf:"bytes,20,opt,name=rollback_cause,json=rollbackCause,proto3" json:"rollback_cause,omitempty"`
 	// The witness began this switchover because the primary's disk is sick. Since level 10.
-	LeavesSick    bool `protobuf:"varint,21,opt,name=leaves_sick,json=leavesSick,proto3" json:"leaves_sick,omitempty"`
+	LeavesSick bool `protobuf:"varint,21,opt,name=leaves_sick,json=leavesSick,proto3" json:"leaves_sick,omitempty"`
+	// An operator has accepted the loss of the primary's unlogged rows and logical slots. Since level 11.
+	AcceptDiscard bool `protobuf:"varint,22,opt,name=accept_discard,json=acceptDiscard,proto3" json:"accept_discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5918,6 +5947,13 @@ func (x *Procedure) GetRollbackCause() string {
 func (x *Procedure) GetLeavesSick() bool {
 	if x != nil {
 		return x.LeavesSick
+	}
+	return false
+}
+
+func (x *Procedure) GetAcceptDiscard() bool {
+	if x != nil {
+		return x.AcceptDiscard
 	}
 	return false
 }
@@ -7637,7 +7673,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x06degree\x18\x01 \x01(\x0e2\x1a.witnesslog.v1.DrillDegreeR\x06degree\x12\x10\n" +
 	"\x03day\x18\x02 \x01(\rR\x03day\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\rR\x04from\x12\x0e\n" +
-	"\x02to\x18\x04 \x01(\rR\x02to\"\xb4\x02\n" +
+	"\x02to\x18\x04 \x01(\rR\x02to\"\xdb\x02\n" +
 	"\x05Drill\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
 	"\x06degree\x18\x02 \x01(\x0e2\x1a.witnesslog.v1.DrillDegreeR\x06degree\x12,\n" +
@@ -7650,7 +7686,8 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"started_ms\x18\t \x01(\x03R\tstartedMs\x120\n" +
 	"\atrouble\x18\n" +
-	" \x01(\v2\x16.witnesslog.v1.TroubleR\atrouble\"9\n" +
+	" \x01(\v2\x16.witnesslog.v1.TroubleR\atrouble\x12%\n" +
+	"\x0eaccept_discard\x18\v \x01(\bR\racceptDiscard\"9\n" +
 	"\aTrouble\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\"8\n" +
@@ -7725,7 +7762,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x18\n" +
 	"\arequest\x18\x03 \x01(\tR\arequest\x12\x19\n" +
 	"\bbased_on\x18\x04 \x01(\x04R\abasedOn\x12\x18\n" +
-	"\aoutcome\x18\x05 \x01(\tR\aoutcome\"\xbb\x03\n" +
+	"\aoutcome\x18\x05 \x01(\tR\aoutcome\"\xe2\x03\n" +
 	"\bCampaign\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.witnesslog.v1.CampaignKindR\x04kind\x121\n" +
@@ -7742,7 +7779,8 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\aoutcome\x18\v \x01(\v2\x1e.witnesslog.v1.CampaignOutcomeR\aoutcome\x12\x0e\n" +
 	"\x02to\x18\f \x01(\tR\x02to\x12\x19\n" +
 	"\bsite_off\x18\r \x01(\tR\asiteOff\x12\x13\n" +
-	"\x05at_ms\x18\x0e \x01(\x03R\x04atMs\"\"\n" +
+	"\x05at_ms\x18\x0e \x01(\x03R\x04atMs\x12%\n" +
+	"\x0eaccept_discard\x18\x0f \x01(\bR\racceptDiscard\"\"\n" +
 	"\fCampaignHost\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\"\xf3\x01\n" +
 	"\fCampaignStep\x12\x12\n" +
@@ -7779,7 +7817,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x01(\tR\x05place\"\xda\x05\n" +
+	"\x05place\x18\a \x01(\tR\x05place\"\x87\x06\n" +
 	"\x06Policy\x12\x18\n" +
 	"\aprofile\x18\x01 \x01(\tR\aprofile\x12!\n" +
 	"\fheartbeat_ns\x18\x02 \x01(\x03R\vheartbeatNs\x12\x19\n" +
@@ -7803,10 +7841,11 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x0esites_declared\x18\x12 \x01(\bR\rsitesDeclared\x12\x1d\n" +
 	"\n" +
 	"leave_sick\x18\x13 \x01(\bR\tleaveSick\x121\n" +
-	"\x15mirror_lag_timeout_ns\x18\x14 \x01(\x03R\x12mirrorLagTimeoutNs\"/\n" +
+	"\x15mirror_lag_timeout_ns\x18\x14 \x01(\x03R\x12mirrorLagTimeoutNs\x12+\n" +
+	"\x11disposable_tables\x18\x15 \x01(\tR\x10disposableTables\"/\n" +
 	"\x05Pause\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xbf\x05\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xe6\x05\n" +
 	"\tProcedure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.witnesslog.v1.ProcedureKindR\x04kind\x120\n" +
@@ -7833,7 +7872,8 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\fupgrade_hold\x18\x13 \x01(\bR\vupgradeHold\x12%\n" +
 	"\x0erollback_cause\x18\x14 \x01(\tR\rrollbackCause\x12\x1f\n" +
 	"\vleaves_sick\x18\x15 \x01(\bR\n" +
-	"leavesSick\"\x1a\n" +
+	"leavesSick\x12%\n" +
+	"\x0eaccept_discard\x18\x16 \x01(\bR\racceptDiscard\"\x1a\n" +
 	"\x04Host\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\xa0\x01\n" +
 	"\aOutcome\x126\n" +

@@ -222,6 +222,7 @@ func (s *Service) planCampaign(
 	if bad := cmp.Or(
 		apierr.RequireSupport(!kind.MovesSite() || s.Ledger.SupportsReplicas(), "replicas"),
 		apierr.RequireSupport(kind != campaign.Switchover || s.Ledger.SupportsMaintenance(), "scheduled operations"),
+		s.checkDiscardSupport(m),
 	); bad != nil {
 		return campaign.Campaign{}, nil, s.Refuse(bad, "")
 	}
@@ -241,6 +242,7 @@ func (s *Service) planCampaign(
 	if bad != nil {
 		return c, nil, s.Refuse(bad, "")
 	}
+	c.AcceptDiscard = m.GetAcceptDiscard()
 	if access != nil && kind.MovesSite() { // success must mean that the selected hosts are empty
 		if whole, bad := planner.Plan(s.Ledger, req, all); bad != nil || !access.CoversCampaign(whole) {
 			return c, nil, s.denyAccess(ctx, "whole hosts unless it selects pairs with --pair")

@@ -31,6 +31,10 @@ func (s *Service) ExplainDrill(
 		verdict.Preconditions = append(verdict.Preconditions,
 			pair.Precondition{Name: "primary could rejoin", Reason: bad.Reason, Detail: bad.Detail + "; " + bad.Do})
 	}
+	if bad := pair.CheckLocalData(live.Record, live.Watch, live.Now); bad != nil && !req.GetAcceptDiscard() {
+		verdict.Preconditions = append(verdict.Preconditions,
+			pair.Precondition{Name: "nothing would be discarded", Reason: bad.Reason, Detail: bad.Detail + "; " + bad.Do})
+	}
 	away, home := pair.DrillEstimate(live.Record, live.Watch, pair.Degree(req.GetDegree()))
 	m := &witnessv1.ExplainDrillResponse{
 		Pair: s.pairMessage(live, s.asOf(false)), Verdict: convert.FromVerdict(verdict),
@@ -90,8 +94,12 @@ func (s *Service) StartDrill(
 		bad.Do = "fix that first; see witnessctl pair drill " + live.Record.Name
 		return nil, s.Refuse(bad, live.Record.Name)
 	}
+	if bad := s.checkDiscardSupport(req); bad != nil {
+		return nil, s.Refuse(bad, req.GetPair())
+	}
 	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.DrillRequest{
 		Degree: pair.Degree(req.GetDegree()), By: req.GetBy(), Reason: req.GetReason(),
+		AcceptDiscard: req.GetAcceptDiscard(),
 	})
 	if err != nil {
 		return nil, err

@@ -27,9 +27,12 @@ func (s *Service) Upgrade(ctx context.Context, req *witnessv1.UpgradeRequest) (*
 	if bad := apierr.RequireSupport(s.Ledger.SupportsMaintenance(), "pair upgrade"); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
+	if bad := s.checkDiscardSupport(req); bad != nil {
+		return nil, s.Refuse(bad, req.GetPair())
+	}
 	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.UpgradeRequest{
 		UpgradeOptions: pair.UpgradeOptions{Version: req.GetVersion(), CheckOnly: req.GetCheckOnly(), Hold: req.GetHold()},
-		By:             req.GetBy(), Reason: req.GetReason(),
+		By:             req.GetBy(), Reason: req.GetReason(), AcceptDiscard: req.GetAcceptDiscard(),
 	})
 	if err != nil {
 		return nil, err

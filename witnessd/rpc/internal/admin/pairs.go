@@ -212,9 +212,12 @@ func (s *Service) ExplainPair(
 func (s *Service) Switchover(
 	ctx context.Context, req *witnessv1.SwitchoverRequest,
 ) (*witnessv1.SwitchoverResponse, error) {
+	if bad := s.checkDiscardSupport(req); bad != nil {
+		return nil, s.Refuse(bad, req.GetPair())
+	}
 	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.SwitchoverRequest{
 		Target: pair.HostID(req.GetTarget()), By: req.GetBy(), Reason: req.GetReason(),
-		AcceptWarnings: req.GetAcceptWarnings(),
+		AcceptWarnings: req.GetAcceptWarnings(), AcceptDiscard: req.GetAcceptDiscard(),
 	})
 	if err != nil {
 		return nil, err
@@ -420,6 +423,8 @@ func (s *Service) stalePairMessage(r pair.Record) *witnessv1.Pair {
 // checkPolicySupport refuses the settings of later format levels until every node can read them.
 func (s *Service) checkPolicySupport(p pair.Policy) *pair.Refusal {
 	switch {
+	case p.DisposableTables != "":
+		return apierr.RequireSupport(s.Ledger.SupportsDiscard(), "disposable tables")
 	case p.Health != (pair.HealthPolicy{}):
 		return apierr.RequireSupport(s.Ledger.SupportsHealthPolicy(), "settings for sick and lagging hosts")
 	case p.Sites != (pair.Sites{}):

@@ -51,9 +51,12 @@ func (s *Service) Restart(ctx context.Context, req *witnessv1.RestartRequest) (*
 	if bad := apierr.RequireSupport(s.Ledger.SupportsSharedConfig(), "pair restart"); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
+	if bad := s.checkDiscardSupport(req); bad != nil {
+		return nil, s.Refuse(bad, req.GetPair())
+	}
 	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.RestartRequest{
 		Interrupt: req.GetInterrupt(), By: req.GetBy(), Reason: req.GetReason(), AcceptWarnings: req.GetAcceptWarnings(),
-		Replica: pair.HostID(req.GetReplica()),
+		Replica: pair.HostID(req.GetReplica()), AcceptDiscard: req.GetAcceptDiscard(),
 	})
 	if err != nil {
 		return nil, err

@@ -173,7 +173,8 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 // toPairReport converts the part of a sanitized report that decisions depend on.
 func toPairReport(m *witnessv1.PairReport) pair.Report {
 	engine := toEngine(m.GetEngine())
-	engine.Risk = cmp.Or(firstWarning(m.GetEngine(), onlySlowsCommits), firstWarning(m.GetRisks(), isCritical))
+	engine.Risk = cmp.Or(engine.SlotsMissing, firstWarning(m.GetEngine(), onlySlowsCommits),
+		firstWarning(m.GetRisks(), isCritical))
 	return pair.Report{
 		Member:                    toMember(m.GetMember()),
 		FileKnown:                 m.GetFileKnown(),
@@ -236,6 +237,7 @@ func toPairReport(m *witnessv1.PairReport) pair.Report {
 		KeepsCommits:              m.GetKeepsCommits(),
 		OnlyMarksChecked:          m.GetOnlyMarksChecked(),
 		Checkpoint:                toCheckpoint(m.GetCheckpoint()),
+		LocalData:                 toLocalData(m.GetLocalData()),
 		Shown:                     m,
 	}
 }
@@ -257,7 +259,10 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),
 		ReconnectBlocked:  firstWarning(m, blocksReconnect),
 		RejoinBlocked:     firstWarning(m, concernsRejoin),
-		Critical:          firstWarning(m, func(w *witnessv1.Warning) bool { return isCritical(w) && !onlySlowsCommits(w) }),
+		Critical:          firstWarning(m, needsAcceptance),
+		TablesLeft:        firstWarning(m, leavesTables),
+		SlotsLeft:         firstWarning(m, leavesSlots),
+		SlotsMissing:      firstWarning(m, lacksSlots),
 		OnlyTimedOut:      firstWarning(m, failsBeyondTimeout) == "",
 		Durability:        judgeDurability(m),
 	}
@@ -350,7 +355,7 @@ func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswe
 	if t := p.Task; t.Kind != task.None {
 		m.Task = &witnessv1.TaskOrder{Kind: witnessv1.TaskKind(t.Kind), Procedure: t.Procedure, Version: t.Version}
 	}
-	m.Restart = r.RestartOf(host)
+	m.Restart, m.LocalDataCheck = r.RestartOf(host), fromLocalDataCheck(p.LocalDataCheck)
 	m.Drill, m.SettingsCheck = fromDrillTask(r, host), fromSettingsCheck(p.SettingsCheck)
 	if r.Shared != nil && r.Shared.Revision != p.Shared {
 		m.Shared = fromShared(r)

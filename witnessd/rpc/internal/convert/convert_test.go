@@ -174,6 +174,8 @@ func TestReports(t *testing.T) {
 	sent.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	sent.Engine.Warnings = append(sent.Engine.Warnings, &witnessv1.Warning{Code: "rejoin_files"},
 		&witnessv1.Warning{Code: "commits_unchecked"}, &witnessv1.Warning{Code: "replication_login_refused"},
+		&witnessv1.Warning{Code: "unlogged_tables"}, &witnessv1.Warning{Code: "logical_slots"},
+		&witnessv1.Warning{Code: "logical_slot_not_synchronized", Severity: witnessv1.Severity_SEVERITY_CRITICAL},
 		&witnessv1.Warning{Code: "checks_stale", Severity: witnessv1.Severity_SEVERITY_CRITICAL})
 	sent.Risks.Warnings = sent.GetRisks().GetWarnings()[:1]
 	sent.Risks.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
@@ -295,6 +297,7 @@ func TestRoundTrip(t *testing.T) {
 		policy := newFilled[pair.Policy](r)
 		policy.Profile, policy.Sites = CustomProfile, pair.Sites{} // see ParseSites
 		policy.Preference = pair.Preference{}                      // package failback reads it, because that needs the record
+		policy.DisposableTables += ".*"
 		if got, bad := ToPolicy(pair.DefaultPolicy(), fromPolicy(policy)); bad != nil || got != policy {
 			t.Fatalf("got %+v, %v\nwant %+v", got, bad, policy)
 		}

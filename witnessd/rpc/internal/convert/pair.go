@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/witnessd/witnessd/internal/tablelist"
 	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
@@ -48,6 +49,9 @@ func fromPolicy(p pair.Policy) *witnessv1.Policy {
 	if p.Health.LeaveSick {
 		m.LeaveSick = new(true)
 	}
+	if p.DisposableTables != "" {
+		m.DisposableTables = new(p.DisposableTables)
+	}
 	if p.Preference.Host != "" {
 		m.PreferredPrimary, m.FailbackWindow = new(string(p.Preference.Host)), new(p.Preference.Window)
 	}
@@ -67,13 +71,19 @@ func ToPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal
 				Detail: fmt.Sprintf("there is no timing profile %q", limits.TruncateText(name))}
 		}
 		p.Targets, p.Drills, p.Protection, p.Preference = base.Targets, base.Drills, base.Protection, base.Preference
-		p.Sites, p.Health = base.Sites, base.Health
+		p.Sites, p.Health, p.DisposableTables = base.Sites, base.Health, base.DisposableTables
 	}
 	if m != nil && m.Strict != nil {
 		p.Strict = m.GetStrict()
 	}
 	if m != nil && m.LeaveSick != nil {
 		p.Health.LeaveSick = m.GetLeaveSick()
+	}
+	if m != nil && m.DisposableTables != nil {
+		p.DisposableTables = m.GetDisposableTables()
+		if err := tablelist.Check(p.DisposableTables); err != nil {
+			return p, &pair.Refusal{Reason: pair.ReasonBadSpec, Detail: "the disposable tables " + err.Error()}
+		}
 	}
 	if w := m.GetDrills(); w != nil {
 		p.Drills = toWindow(w)

@@ -90,10 +90,11 @@ func firstWarning(of interface{ GetWarnings() []*witnessv1.Warning }, matches fu
 func blocksReconnect(w *witnessv1.Warning) bool { return w.GetCode() == "replication_login_refused" }
 
 // needsFix reports whether a warning stops drills and automatic moves. setting_differs does not: it names every
-// difference, however harmless, and one that would fail clients has a code of its own.
+// difference, however harmless, and one that would fail clients has a code of its own. Nor do unlogged tables and
+// logical slots, which [pair.CheckLocalData] judges.
 func needsFix(w *witnessv1.Warning) bool {
 	return w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE && !concernsRejoin(w) &&
-		!saveddata.IsWarning(w.GetCode()) && w.GetCode() != "setting_differs"
+		!saveddata.IsWarning(w.GetCode()) && w.GetCode() != "setting_differs" && !leavesTables(w) && !leavesSlots(w)
 }
 
 // concernsRejoin reports whether a warning comes from the dry run of a rewind or a clone. A standby that could not even
@@ -112,6 +113,11 @@ func judgeDurability(e *witnessv1.EngineState) (findings durability.Findings) {
 // isCritical reports whether a warning endangers the next change of roles.
 func isCritical(w *witnessv1.Warning) bool {
 	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL && !saveddata.IsWarning(w.GetCode())
+}
+
+// needsAcceptance reports whether a switchover to a mirror with this warning needs accept_warnings.
+func needsAcceptance(w *witnessv1.Warning) bool {
+	return isCritical(w) && !onlySlowsCommits(w) && !lacksSlots(w)
 }
 
 // onlySlowsCommits reports whether a warning is about a sick link or CPU. Either may affect both hosts, and must not

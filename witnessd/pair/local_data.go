@@ -1,0 +1,127 @@
+package pair
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+)
+
+// Planned work discards nothing unasked. A request is refused for what the primary's periodic look has found. That
+// result is seconds old, so the primary looks again before each step that stops it, and a finding ends the operation.
+// A failover, a host's shutdown and a sick disk wait for neither.
+
+// LocalData lists what only the primary has: a change of primary loses it, and any other stop loses the tables.
+type LocalData struct {
+	Tables, Slots []string // unlogged tables that have rows, and logical slots that would stay behind
+	Incomplete    bool     // there may be more
+	Err           string   // why the look has failed
+	// DisposableTables is the policy under which the look was made.
+	DisposableTables string
+	// Check is the ID of the LocalDataCheck that this answers; empty: it is a periodic result, or there is none yet.
+	Check string
+}
+
+// LocalDataCheck asks the primary for a new look. The zero value asks for none.
+type LocalDataCheck struct {
+	ID         string
+	KeepsSlots bool // the primary keeps its role
+}
+
+// CheckLocalData returns what a change of primary is known to discard, or nil.
+func CheckLocalData(r Record, w Watch, now Instant) *Refusal {
+	if bad := checkPrimaryData(r, w, now, false); bad != nil {
+		return bad
+	}
+	if text := w.Host(&r, r.Mirror, now).Current().Engine.SlotsMissing; text != "" {
+		do := "fix that first (witnessctl pair show " + r.Name + " explains how), or add --accept-discard"
+		return refuse(ReasonWouldDiscard, do, "%s: %s", r.Mirror, text)
+	}
+	return nil
+}
+
+// checkLocalTables is CheckLocalData for a stop after which the primary keeps its role.
+func checkLocalTables(r Record, w Watch, now Instant) *Refusal {
+	return checkPrimaryData(r, w, now, true)
+}
+
+func checkPrimaryData(r Record, w Watch, now Instant, keepsSlots bool) *Refusal {
+	primary := w.Host(&r, r.Primary, now).Current()
+	if primary.LocalData == nil { // An agent of an earlier release only warns, also of an empty or disposable table.
+		text := cmp.Or(primary.Engine.TablesLeft, either(keepsSlots, "", primary.Engine.SlotsLeft))
+		if text == "" {
+			return nil
+		}
+		return refuse(ReasonWouldDiscard, "add --accept-discard if you accept that", "%s: %s", r.Primary, text)
+	}
+	found := *primary.LocalData
+	found.Err = "" // the operation's own look decides
+	if found.DisposableTables != r.Policy.DisposableTables {
+		found.Tables = nil // likewise
+	}
+	if keepsSlots {
+		found.Slots = nil
+	}
+	return found.refuse(&r)
+}
+
+// refuse names what was found, or why nothing is known. It returns nil if nothing would be discarded.
+func (d *LocalData) refuse(r *Record) *Refusal {
+	var losses []string
+	do := "add --accept-discard if you accept that"
+	if len(d.Tables) > 0 {
+		losses = append(losses, "the rows of unlogged tables ("+strings.Join(d.Tables, ", ")+")")
+		do += "; to keep a table's rows, run ALTER TABLE ... SET LOGGED; to accept their loss for good, see " +
+			"--disposable-tables of witnessctl pair set"
+	}
+	if len(d.Slots) > 0 {
+		losses = append(losses, "logical slots ("+strings.Join(d.Slots, ", ")+") with their unread changes")
+		do += "; for slots, see docs/guides/logical-replication.md"
+	}
+	switch {
+	case len(losses) > 0:
+		return refuse(ReasonWouldDiscard, do, "stopping %s would discard %s%s", r.Primary, strings.Join(losses, " and "),
+			either(d.Incomplete, ", and possibly more", ""))
+	case d.Err != "":
+		return refuse(ReasonWouldDiscard, do, "%s could not check for unlogged rows and logical slots: %s", r.Primary, d.Err)
+	}
+	return nil
+}
+
+// localDataCheck returns the look that the running operation needs now. The primary's agent delays a handover or a
+// restart by itself until its look has found nothing. For an upgrade and for a drill's plug, the witness waits.
+func (w *Watch) localDataCheck(r *Record) LocalDataCheck {
+	primary := &w.lastKnown(*r, r.Primary).Report
+	cannotWait := primary.ShuttingDown || primary.Health.Disk.IsSick()
+	if primary.LocalData == nil || w.epochEnding(*r) {
+		return LocalDataCheck{}
+	}
+	p, d := r.Procedure, r.Drill
+	if p == nil {
+		if d != nil && d.Degree == DegreePlug && d.Step == DrillWriter && !d.AcceptDiscard {
+			return LocalDataCheck{ID: d.ID}
+		}
+		return LocalDataCheck{}
+	}
+	movesPrimary := p.Kind == KindSwitchover && p.Step == StepRelease && !p.LeavesSick && !cannotWait
+	restartsPrimary := p.Kind == KindRestart && p.Target == r.Primary
+	preparesUpgrade := p.Kind == KindUpgrade && (p.Step == StepCheck || p.Step == StepExpose)
+	needsLook := movesPrimary || restartsPrimary || preparesUpgrade
+	if !needsLook || p.AcceptDiscard {
+		return LocalDataCheck{}
+	}
+	return LocalDataCheck{ID: fmt.Sprintf("%s/%v", p.ID, p.Step), KeepsSlots: !movesPrimary}
+}
+
+// readLocalDataCheck reports whether the running operation may stop the primary, or else why it must end. While the
+// primary is still looking, it returns false and nil.
+func (w *Watch) readLocalDataCheck(r *Record) (passed bool, bad *Refusal) {
+	check, found := w.localDataCheck(r), w.lastKnown(*r, r.Primary).Report.LocalData
+	switch {
+	case check.ID == "":
+		return true, nil
+	case found.Check != check.ID:
+		return false, nil
+	}
+	bad = found.refuse(r)
+	return bad == nil, bad
+}

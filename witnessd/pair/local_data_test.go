@@ -1,0 +1,184 @@
+package pair_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/internal/hosthealth"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+var (
+	filledTable = pair.LocalData{Tables: []string{"shop.public.cart"}}
+	unreadSlot  = pair.LocalData{Slots: []string{"hourly"}}
+)
+
+func withLocalData(d pair.LocalData) func(*pair.Report) {
+	return func(r *pair.Report) { r.LocalData, r.Engine.Run, r.CanUpgrade = &d, "1", true }
+}
+
+// leaderWithLocalData leads an armed pair whose primary's periodic look has found d.
+func leaderWithLocalData(t *testing.T, d pair.LocalData) *leader {
+	t.Helper()
+	l := armedLeader(t)
+	l.requestLease("a")
+	l.sendReport("a", withLocalData(d))
+	l.sendReport("b", withLocalData(pair.LocalData{}))
+	return l
+}
+
+func (l *leader) orderedCheck() pair.LocalDataCheck {
+	return l.confirmHeartbeat(l.r.Primary, l.now).LocalDataCheck
+}
+
+// answerCheck reports d as the result of the look that the primary was asked for.
+func (l *leader) answerCheck(d pair.LocalData, changes ...func(*pair.Report)) {
+	l.t.Helper()
+	if d.Check = l.orderedCheck().ID; d.Check == "" {
+		l.t.Fatalf("the primary was not asked to look; procedure %+v, drill %+v", l.r.Procedure, l.r.Drill)
+	}
+	l.sendReport(l.r.Primary, append(changes, withLocalData(d))...)
+}
+
+func plannedRequests(accept bool) map[string]pair.AdminRequest {
+	return map[string]pair.AdminRequest{
+		"switchover": pair.SwitchoverRequest{AcceptWarnings: true, AcceptDiscard: accept},
+		"restart":    pair.RestartRequest{AcceptDiscard: accept},
+		"drill":      pair.DrillRequest{Degree: pair.DegreeSwitchover, AcceptDiscard: accept},
+		"plug":       pair.DrillRequest{Degree: pair.DegreePlug, AcceptDiscard: accept},
+		"in place":   pair.RestartRequest{Interrupt: true, AcceptDiscard: accept},
+		"upgrade":    pair.UpgradeRequest{UpgradeOptions: pair.UpgradeOptions{Version: 17}, AcceptDiscard: accept},
+	}
+}
+
+func TestKnownLocalDataRefusesPlannedWork(t *testing.T) {
+	for name, req := range plannedRequests(false) {
+		t.Run(name, func(t *testing.T) {
+			bad := leaderWithLocalData(t, filledTable).submitRequest(req)
+			wantRefusal(t, bad, pair.ReasonWouldDiscard)
+			if !strings.Contains(bad.Detail, "shop.public.cart") || !strings.Contains(bad.Do, "--accept-discard") {
+				t.Errorf("refusal %+v names no table or no flag", bad)
+			}
+			want := pair.ReasonWouldDiscard
+			if name == "in place" || name == "upgrade" {
+				want = pair.ReasonNone
+			}
+			wantRefusal(t, leaderWithLocalData(t, unreadSlot).submitRequest(req), want)
+
+			l := leaderWithLocalData(t, filledTable)
+			l.mustSubmit(plannedRequests(true)[name])
+			if check := l.orderedCheck(); check.ID != "" {
+				t.Errorf("check %+v although the loss was accepted", check)
+			}
+		})
+	}
+}
+
+func TestWhatIsNotKnownLeavesItToTheNewLook(t *testing.T) {
+	for name, d := range map[string]pair.LocalData{
+		"nothing found":  {},
+		"failed look":    {Err: "timeout"},
+		"earlier policy": {Tables: filledTable.Tables, DisposableTables: "shop.public.other"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := leaderWithLocalData(t, d)
+			l.mustSubmit(pair.SwitchoverRequest{})
+			l.sendReport("a", withLocalData(d))
+			l.answerCheck(pair.LocalData{})
+			l.completeSwitchover()
+			l.wantEpoch("b", 2)
+		})
+	}
+}
+
+func TestNewLookEndsTheOperation(t *testing.T) {
+	for _, kind := range []string{"switchover", "in place", "upgrade"} {
+		for text, d := range map[string]pair.LocalData{"shop.public.cart": filledTable, "timeout": {Err: "timeout"}} {
+			t.Run(kind+"/"+text, func(t *testing.T) {
+				l := leaderWithLocalData(t, pair.LocalData{})
+				l.mustSubmit(plannedRequests(false)[kind])
+				if check := l.orderedCheck(); check.KeepsSlots != (kind != "switchover") {
+					t.Errorf("check %+v", check)
+				}
+				l.answerCheck(d)
+				l.wantEnded(false, pair.ReasonWouldDiscard)
+				if !strings.Contains(l.r.Last.Detail, text) {
+					t.Errorf("the outcome %q lacks %q", l.r.Last.Detail, text)
+				}
+			})
+		}
+	}
+}
+
+func TestRollingRestartLooksBeforeItsSwitchover(t *testing.T) {
+	l := leaderWithLocalData(t, pair.LocalData{})
+	l.mustSubmit(pair.RestartRequest{})
+	l.sendReport("b", func(r *pair.Report) { r.Engine.Run = "2" })
+	l.answerCheck(unreadSlot)
+	l.wantEnded(false, pair.ReasonWouldDiscard)
+}
+
+func TestUpgradeIsNotConvertedBeforeTheNewLook(t *testing.T) {
+	exposed := func(r *pair.Report) { r.MirrorOptional = true }
+	l := leaderRunning(t, pair.KindUpgrade, pair.StepExpose, "a")
+	l.r.Right = pair.RightSole
+	l.sendReport("a", exposed, withLocalData(pair.LocalData{}))
+	if step := l.r.Procedure.Step; step != pair.StepExpose {
+		t.Fatalf("step %v before the look", step)
+	}
+	l.answerCheck(pair.LocalData{}, exposed)
+	if step := l.r.Procedure.Step; step != pair.StepConvert {
+		t.Errorf("step %v after the look", step)
+	}
+}
+
+func TestPlugIsNotPulledBeforeTheNewLook(t *testing.T) {
+	for want, d := range map[pair.DrillStep]pair.LocalData{pair.DrillAway: {}, pair.DrillCount: filledTable} {
+		l := leaderWithLocalData(t, pair.LocalData{})
+		l.mustSubmit(pair.DrillRequest{Degree: pair.DegreePlug})
+		l.sendReport("b", writerStarted(l))
+		l.wantDrill(pair.DrillWriter)
+		l.answerCheck(d)
+		l.wantDrill(want)
+	}
+}
+
+func TestShutdownAndSickDiskDoNotWaitForLocalData(t *testing.T) {
+	l := leaderWithLocalData(t, filledTable)
+	l.sendReport("a", withLocalData(filledTable), func(r *pair.Report) { r.ShuttingDown, r.AskSwitchover = true, true })
+	if l.r.Procedure == nil || l.orderedCheck().ID != "" {
+		t.Errorf("shutdown: procedure %+v, check %+v", l.r.Procedure, l.orderedCheck())
+	}
+
+	l = leaderWithLocalData(t, filledTable)
+	l.sendReport("a", withLocalData(filledTable), func(r *pair.Report) {
+		r.Engine.Primary, r.Health.Disk = true, hosthealth.DiskSlow
+	})
+	l.mustSubmit(pair.SwitchoverRequest{LeavesSick: true})
+	if check := l.orderedCheck(); check.ID != "" {
+		t.Errorf("sick disk: check %+v", check)
+	}
+}
+
+// TestWarningsStandInForLocalData covers an agent that does not look, and a failover slot that the mirror lacks.
+func TestWarningsStandInForLocalData(t *testing.T) {
+	for name, c := range map[string]struct {
+		host   pair.HostID
+		change func(*pair.Report)
+		want   pair.Reason
+	}{
+		"older agent's table": {"a", func(r *pair.Report) { r.Engine.TablesLeft = "cart" }, pair.ReasonWouldDiscard},
+		"older agent's slot":  {"a", func(r *pair.Report) { r.Engine.SlotsLeft = "hourly" }, pair.ReasonWouldDiscard},
+		"slot without a copy": {"b", func(r *pair.Report) { r.Engine.SlotsMissing = "cdc" }, pair.ReasonWouldDiscard},
+		"empty table": {
+			"a", func(r *pair.Report) { r.Engine.TablesLeft, r.LocalData = "cart", &pair.LocalData{} }, pair.ReasonNone,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := armedLeader(t)
+			l.sendReport(c.host, c.change)
+			wantRefusal(t, pair.CheckRequest(l.r, l.w, pair.SwitchoverRequest{}, l.now), c.want)
+			l.mustSubmit(pair.SwitchoverRequest{AcceptDiscard: true})
+		})
+	}
+}

@@ -54,6 +54,7 @@ type WitnessResponse struct {
 	LeaveSick bool
 	// MirrorLagTimeout is how long commits wait for a mirror that is behind but advances; 0: the default.
 	MirrorLagTimeout time.Duration
+	LocalData        LocalDataOrder
 }
 
 // WitnessLease is the lease and the challenge of a WitnessResponse whose revision is still being saved; see

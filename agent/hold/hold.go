@@ -72,6 +72,8 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 		s.handleEngineDone(e, now, o)
 	case HandOverProgress:
 		s.handleHandOverProgress(e)
+	case LocalDataChecked:
+		s.epoch.localDataChecked = e
 	case Fenced:
 		s.handleFenced(e, now, o)
 	case Forget:

@@ -158,7 +158,7 @@ func (s *State) nextPrimaryOp(now Instant) Op {
 	case s.run.mark != Mark{}:
 		// R10: a mark only keeps a serving database open. It does not permit starting or changing anything.
 		return OpNone
-	case e.Running && s.epoch.restart != "" && s.epoch.restart == e.Run:
+	case e.Running && s.epoch.restart != "" && s.epoch.restart == e.Run && !s.awaitsLocalDataCheck():
 		return OpStop // a restart procedure; the database is then started in place
 	case s.epoch.crashWaitUntil != 0:
 		return OpNone

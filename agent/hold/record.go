@@ -158,6 +158,7 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	}
 	s.automatic, s.epoch.right, s.epoch.restart = e.Automatic, e.Right, e.Restart
 	s.epoch.order, s.epoch.orderEpoch, s.epoch.orderAt = e.Ask, e.AskEpoch, e.Sent
+	s.epoch.localData = e.LocalData
 	s.applyTask(e.Task, o)
 	if e.Sent >= s.termSent { // a drain does not change the revision
 		s.epoch.mirrorDrained = e.MirrorDrained

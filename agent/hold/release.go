@@ -42,11 +42,12 @@ func (s *State) considerRelease(now Instant, o *out) {
 	yields := s.reasonToYield(now)
 	switch {
 	case asked && (s.skipsHandOver(now) || s.hasNothingToHandOver(now)):
-		s.beginRelease(true, s.askedBecause(), o) // The next three cases only delay a handover.
+		s.beginRelease(true, s.askedBecause(), o) // The next four cases only delay a handover.
 	case asked && s.epoch.order == OrderHandOver && (!s.engine.MirrorAttached || s.targetIsMissing()):
 		// A handover without a mirror would only stop the database. The procedure will time out instead.
 	case asked && s.wantsSwitchover() && s.epoch.release.lostTarget && s.engine.Commits == CommitsAlone:
 		// The mirror has fallen behind since the order. Some engines would notice that only after the stop.
+	case asked && s.wantsSwitchover() && s.awaitsLocalDataCheck():
 	case asked && s.wantsSwitchover() && s.failedOp == OpHandOver && now < s.epoch.retryAt:
 	case asked:
 		s.beginRelease(true, s.askedBecause(), o)

@@ -103,6 +103,9 @@ type epochState struct {
 	mirrorDrained bool    // as in the newest WitnessResponse
 	task          taskState
 
+	localData        LocalDataOrder   // as in WitnessResponse
+	localDataChecked LocalDataChecked // the latest
+
 	witnessLease Instant // end of the witness lease, minus the guard
 	partnerLease Instant // likewise for the partner's lease
 

@@ -92,6 +92,7 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		CanReclone:                p.CanReclone,
 		CanUpgrade:                p.CanUpgrade,
 		Starting:                  p.Starting,
+		LocalData:                 encodeLocalData(p.LocalData),
 		Health:                    hosthealthpb.FromVerdict(p.Health),
 	}
 	if c := p.Checkpoint; c.IsRunning() {
@@ -271,7 +272,7 @@ func decodePairState(m *witnessv1.PairAnswer) (hold.WitnessResponse, error) {
 	says.Restart, says.MirrorDrained = m.GetRestart(), m.GetMirrorDrained()
 	says.PartnerIncarnation, says.Challenge = m.GetPartnerIncarnation(), m.GetChallenge()
 	says.Hosts, says.Strict, says.Site = decodeRoster(m.GetHosts()), m.GetPolicy().GetStrict(), decodeSiteOrder(m)
-	says.Marks = lineagepb.ToMarks(m.GetMarks())
+	says.Marks, says.LocalData = lineagepb.ToMarks(m.GetMarks()), decodeLocalDataOrder(m)
 	says.LeaveSick, says.MirrorLagTimeout = m.GetPolicy().GetLeaveSick(), m.GetPolicy().GetMirrorLagTimeout().AsDuration()
 	return says, checkPairState(says)
 }

@@ -87,6 +87,7 @@ type PairReport struct {
 	Examination lineage.Examination
 
 	SettingsCheck *settingscheck.Result // of the dry run that the witness asks for, or nil
+	LocalData     *LocalData            // nil if the engine has none
 }
 
 // SessionsCut counts the client sessions that the handover of an epoch has ended. It is zero if that is unknown.

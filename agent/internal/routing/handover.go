@@ -100,6 +100,11 @@ func (r *Router) handOver(ctx context.Context, op handover) (everything bool, er
 		}
 	}
 	op.peer.BeforeStop = func(ctx context.Context) error {
+		if op.peer.Switchover {
+			if err := r.localData.Confirm(ctx, op.peer.Address); err != nil {
+				return err
+			}
+		}
 		r.stage.Store(int32(holding))
 		if err := r.drainClients(ctx, op); err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
+	"github.com/witnessd/witnessd/agent/internal/localdata"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/pooler"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -56,6 +57,7 @@ type Router struct {
 	closing   atomic.Bool
 	accepting bool // acceptsClients at the previous update
 
+	localData     *localdata.Checker               // what a handover would discard
 	stage         atomic.Int32                     // of the planned handover in progress
 	cut           atomic.Pointer[link.SessionsCut] // by the last handover; nil if unknown
 	pausesPoolers bool                             // see announcePause
@@ -72,6 +74,9 @@ func New(ctx context.Context, o Options) *Router {
 		o: o, gate: gateRouter{dns: o.Names}, hooks: newHookNotifier(o), topology: newTopology(o.Host, o.Engine),
 		vip:   virtualIPs{log: o.Log, clock: o.Clock, newAlarm: o.NewAlarm, changed: o.OnChange, savedPath: o.AddressPath},
 		pools: pooler.New(ctx, o.Config.PgBouncer, o.PausedPath, o.Log),
+		localData: localdata.New(localdata.Options{
+			Engine: o.Engine, Clock: o.Clock, Log: o.Log, Post: o.Post, OnChange: o.OnChange,
+		}),
 	}
 }
 
@@ -85,6 +90,7 @@ func (r *Router) Restore(s *hold.State, mark hold.Mark, now hold.Instant) {
 func (r *Router) Close() {
 	r.vip.closeAddresses()
 	r.pools.Close()
+	r.localData.Close()
 }
 
 // pairFile returns nil if the instance is in no pair.
@@ -97,6 +103,7 @@ func pairFile(s *hold.State) *hold.File {
 
 // Update must follow every event. It reports whether the partners must be told at once, because clients wait there.
 func (r *Router) Update(ctx context.Context, s *hold.State, st hold.Status, now hold.Instant) (tellPartners bool) {
+	r.localData.Update(ctx, s, now)
 	r.vip.followRole(st)
 	r.routeClients(s, st, now)
 	r.hooks.notifyChanges(pairFile(s), st)
@@ -137,4 +144,5 @@ func (r *Router) LeavePair() {
 func (r *Router) AddToReport(report *link.PairReport) {
 	report.Addresses, report.SessionsCut = r.vip.Show(), r.sessionsCut()
 	report.GateAddress, report.GateSessions = r.gate.address, r.gate.countSessions()
+	report.LocalData = r.localData.Result()
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/unlogged"
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/pgconfig"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
@@ -33,6 +34,8 @@ type Instance struct {
 
 	// HBALock is held while the agent rewrites pg_hba.conf.
 	HBALock sync.Mutex
+	// Unlogged finds the files of unlogged relations.
+	Unlogged unlogged.Files
 
 	configs  pgconfig.Cache  // of the connections that a failover may wait for
 	passfile background.Lane // for what a login reads and writes in the replication password file

@@ -21,8 +21,8 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
-// primaryTimeout bounds the query for the primary's slots, which delays the other checks.
-const primaryTimeout = 3 * time.Second
+// partnerTimeout bounds the query for the partner's slots, which delays the other checks.
+const partnerTimeout = 3 * time.Second
 
 // logicalLevelSQL is true if logical decoding is on. From PostgreSQL 19 on, a logical slot on the primary turns it on,
 // also with wal_level = replica.
@@ -94,7 +94,7 @@ func (c Checker) compareSlots(ctx context.Context, ask sqlconn.QueryFunc) ([]eng
 	case s.primary == "", c.IsReplica && !s.enabled:
 		return nil, nil
 	}
-	wanted, err := c.listPrimarySlots(ctx, s.primary)
+	wanted, err := c.listPartnerSlots(ctx, s.primary)
 	if err != nil && s.enabled {
 		return c.warnUnsynchronized("the primary's logical slots could not be read: "+engine.OneLine(err.Error()),
 			"let "+c.Cfg.ReplicationUser+" connect to the primary's database "+c.Cfg.Database), nil
@@ -114,8 +114,8 @@ func (c Checker) warnUnsynchronized(text, remedy string) []engine.Warning {
 	return []engine.Warning{warning.LogicalSlotNotSynchronized.If(c.IsReplica).With(text, remedy)}
 }
 
-func (c Checker) listPrimarySlots(ctx context.Context, address string) (slotNames, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, primaryTimeout))
+func (c Checker) listPartnerSlots(ctx context.Context, address string) (slotNames, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, partnerTimeout))
 	defer cancel()
 	conn, err := c.DialPartner(ctx, address, c.Cfg.Database, false)
 	if err != nil {

@@ -23,6 +23,7 @@ type Server interface {
 	engine.Comparer
 	engine.DirLister
 	engine.Driller
+	engine.LocalDataLister
 	engine.PairAware
 	engine.PasswordProvider
 	engine.Placer
@@ -201,6 +202,11 @@ func (e *Engine) Password(partner string) string { return e.server().Password(pa
 
 // ListDirs implements [engine.DirLister].
 func (e *Engine) ListDirs(ctx context.Context) engine.Dirs { return e.server().ListDirs(ctx) }
+
+// ListLocalData implements [engine.LocalDataLister].
+func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (engine.LocalData, error) {
+	return e.server().ListLocalData(ctx, q)
+}
 
 // Placement implements [engine.Placer].
 func (e *Engine) Placement() (engine.Placement, bool) { return e.server().Placement() }

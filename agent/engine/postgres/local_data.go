@@ -1,0 +1,136 @@
+//go:build linux
+
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/unlogged"
+)
+
+// ListLocalData implements [engine.LocalDataLister]. The agent always starts a server as a standby, which empties its
+// unlogged tables. A server without such tables and without slots of its own is sent no query, so one that no longer
+// answers can still be left.
+func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (found engine.LocalData, err error) {
+	r, err := e.currentRun()
+	if err != nil || r == nil {
+		return found, err
+	}
+	var slotsErr error
+	if !q.KeepsSlots {
+		found.Slots, slotsErr = logical.Checker{Instance: e.inst}.ListLeftBehind(ctx, e.warningConn.Bind(r), q.Mirror)
+	}
+	found.Tables, err = e.listFilledTables(ctx, r, q.IsDisposable)
+	for _, names := range []*[]string{&found.Tables, &found.Slots} {
+		if len(*names) > engine.MaxLocalNames {
+			*names, found.Incomplete = (*names)[:engine.MaxLocalNames], true
+		}
+	}
+	err = cmp.Or(slotsErr, err)
+	found.Incomplete = found.Incomplete || err != nil
+	return found, err
+}
+
+// listFilledTables stops looking once it has more than [engine.MaxLocalNames].
+func (e *Engine) listFilledTables(
+	ctx context.Context, r *postmaster.Run, isDisposable func(string) bool,
+) (tables []string, err error) {
+	relations, err := e.inst.Unlogged.List(e.cfg.DataDir)
+	if err != nil || len(relations) == 0 {
+		return nil, err
+	}
+	// A database with the limit -2 is half dropped.
+	databases, err := e.warningConn.Query(ctx, r,
+		"select oid, datname from pg_database where datconnlimit <> -2 order by 2")
+	for _, row := range databases {
+		candidates, database := relations[row.Text(0)], row.Text(1)
+		if len(candidates) == 0 || isDisposable(database+".*") {
+			continue
+		}
+		filled, failure := e.listFilledIn(ctx, r, database, candidates, isDisposable)
+		if failure != nil && err == nil {
+			err = fmt.Errorf("database %s: %w", database, failure)
+		}
+		tables = append(tables, filled...)
+		if len(tables) > engine.MaxLocalNames {
+			break
+		}
+	}
+	return tables, err
+}
+
+// unloggedRelationsSQL returns the tables and sequences among the given files, each with a query for whether it has
+// anything to lose. A sequence that belongs to an unlogged table shares the fate of that table's rows.
+const unloggedRelationsSQL = `select nspname || '.' || relname,
+		format(case relkind when 'r' then 'select exists (select from only %I.%I)' else 'select is_called from %I.%I' end,
+			nspname, relname)
+	from pg_class c join pg_namespace n on n.oid = relnamespace
+	where c.oid = any (array(select pg_filenode_relation(t, f)::oid from unnest($1::oid[], $2::oid[]) files (t, f)))
+		and (relkind = 'r' or relkind = 'S' and not exists (select from pg_depend join pg_class o on o.oid = refobjid
+			where classid = c.tableoid and objid = c.oid and refclassid = c.tableoid and o.relpersistence = 'u'))
+	order by 1`
+
+func (e *Engine) listFilledIn(
+	ctx context.Context, r *postmaster.Run, database string, files []unlogged.Relation, isDisposable func(string) bool,
+) (tables []string, err error) {
+	beside := &instance.Instance{Cfg: e.inst.Cfg, User: e.inst.User, Log: e.inst.Log}
+	beside.Cfg.Database = database
+	settings := sqlconn.QuietSettings()
+	settings["lock_timeout"] = "100ms"
+	conn, err := beside.DialLocal(ctx, r, sqlconn.AgentName, settings)
+	if err != nil {
+		return nil, err
+	}
+	defer sqlconn.CloseConn(ctx, conn)
+	var tablespaces, filenodes []string
+	for _, file := range files {
+		tablespaces, filenodes = append(tablespaces, file.Tablespace), append(filenodes, file.Filenode)
+	}
+	rows, err := sqlconn.Query(ctx, conn, unloggedRelationsSQL,
+		"{"+strings.Join(tablespaces, ",")+"}", "{"+strings.Join(filenodes, ",")+"}")
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range rows {
+		name := database + "." + row.Text(0)
+		if isDisposable(name) {
+			continue
+		}
+		filled, err := mayHaveRows(ctx, conn, row.Text(1))
+		if err != nil {
+			return tables, fmt.Errorf("read %s: %w", row.Text(0), err)
+		}
+		if filled {
+			tables = append(tables, name)
+		}
+		if len(tables) > engine.MaxLocalNames {
+			break
+		}
+	}
+	return tables, nil
+}
+
+// mayHaveRows runs the query of a table that has pages. If the table is locked, as during a load, they count as rows.
+func mayHaveRows(ctx context.Context, conn *pgconn.PgConn, query string) (bool, error) {
+	const codeDropped = "42P01" // undefined_table
+	rows, err := sqlconn.Query(ctx, conn, query)
+	switch {
+	case sqlconn.HasCode(err, sqlconn.CodeLockTimeout):
+		return true, nil
+	case sqlconn.HasCode(err, codeDropped):
+		return false, nil
+	case err != nil:
+		return false, err
+	}
+	return rows[0].Bool(0), nil
+}

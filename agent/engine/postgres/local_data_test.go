@@ -1,0 +1,102 @@
+//go:build linux
+
+package postgres
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
+	"github.com/witnessd/witnessd/internal/tablelist"
+)
+
+func disposing(list string) engine.LocalDataQuery {
+	return engine.LocalDataQuery{IsDisposable: func(table string) bool { return tablelist.Match(list, table) }}
+}
+
+func (h *host) listLocalData(t *testing.T, q engine.LocalDataQuery) engine.LocalData {
+	t.Helper()
+	found, err := h.ListLocalData(timeoutContext(t, eventTimeout), q)
+	check(t, err)
+	return found
+}
+
+func TestLocalTables(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	c, prefix := a.newClient(), a.cfg.Database+".public."
+	for _, step := range []struct{ sql, disposable, want string }{
+		{`create unlogged table "a Cart" (n serial primary key, v text); create unlogged sequence ids`, "", ""},
+		{`insert into "a Cart" (v) values ('x')`, "", "a Cart"},
+		{"select", prefix + "a *", ""},
+		{`delete from "a Cart"`, "", ""},
+		{`begin; lock "a Cart"`, "", "a Cart"},
+		{"commit; select nextval('ids')", "", "ids"},
+		{"drop sequence ids; create unlogged table copied as select 1 n", "", "copied"},
+		{"alter table copied set logged", "", ""},
+	} {
+		c.mustExec(step.sql)
+		found := a.listLocalData(t, disposing(step.disposable))
+		if got := strings.TrimPrefix(strings.Join(found.Tables, ","), prefix); got != step.want || found.Incomplete {
+			t.Errorf("after %s: found %+v, want %q", step.sql, found, step.want)
+		}
+	}
+
+	c.mustExec(`do $$ begin for i in 1..20 loop
+		execute format('create unlogged table t%s as select 1', i); end loop; end $$`)
+	if found := a.listLocalData(t, disposing("")); len(found.Tables) != engine.MaxLocalNames || !found.Incomplete {
+		t.Errorf("of many tables: found %+v", found)
+	}
+}
+
+func TestLocalSlots(t *testing.T) {
+	t.Parallel()
+	synchronizes := findTestedMajor(t) >= 17
+	settings := map[string]string{"wal_level": "logical"}
+	if synchronizes {
+		settings["sync_replication_slots"], settings["hot_standby_feedback"] = "on", "on"
+	}
+	a, b := newHosts(t, withSettings(settings))
+	a.becomePrimary(b)
+	b.becomeMirror(a)
+	q := disposing("")
+	q.Mirror = b.Address()
+	wantSlots := func(q engine.LocalDataQuery, want ...string) {
+		t.Helper()
+		if got := a.listLocalData(t, q).Slots; !slices.Equal(got, want) {
+			t.Errorf("slots %v, want %v", got, want)
+		}
+	}
+	a.mustExec("select pg_create_physical_replication_slot('reports')")
+	a.mustExec("select pg_create_logical_replication_slot('hourly', 'test_decoding')")
+	wantSlots(q, "hourly")
+	wantSlots(engine.LocalDataQuery{KeepsSlots: true})
+	if !logical.HasFailoverSlots(a.inst) {
+		return
+	}
+
+	a.mustExec("select pg_create_logical_replication_slot('cdc', 'test_decoding', failover => true)")
+	wantSlots(disposing(""), "hourly")
+	eventually(t, "the failover slot has a copy", func() error {
+		a.mustExec("select pg_log_standby_snapshot(); select pg_replication_slot_advance('cdc', pg_current_wal_lsn())")
+		if got := a.listLocalData(t, q).Slots; !slices.Equal(got, []string{"hourly"}) {
+			return errors.New(strings.Join(got, ","))
+		}
+		return nil
+	})
+	b.mustExec("alter system set sync_replication_slots = off")
+	b.mustExec("select pg_reload_conf()")
+	eventually(t, "the slot sync worker has exited", func() error {
+		if n := b.queryValue("select count(*) from pg_stat_activity where backend_type = 'slotsync worker'"); n != "0" {
+			return errors.New(n)
+		}
+		return nil
+	})
+	a.mustExec("select pg_create_logical_replication_slot('new', 'test_decoding', failover => true)")
+	wantSlots(q, "hourly", "new")
+}

@@ -1,0 +1,125 @@
+package localdata
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// bench is a checker of a fake primary with one unlogged table.
+type bench struct {
+	*Checker
+	t *testing.T
+
+	now     hold.Instant
+	filled  bool
+	err     error
+	queries []engine.LocalDataQuery
+	events  []hold.Event
+}
+
+func (b *bench) ListLocalData(_ context.Context, q engine.LocalDataQuery) (found engine.LocalData, _ error) {
+	b.queries = append(b.queries, q)
+	if b.filled && !q.IsDisposable("shop.public.cart") {
+		found.Tables = []string{"shop.public.cart"}
+	}
+	return found, b.err
+}
+
+func withBench(t *testing.T, test func(*bench)) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &bench{t: t}
+		b.Checker = New(Options{
+			Engine: fakeEngine{LocalDataLister: b}, Clock: func() hold.Instant { return b.now }, Log: slog.New(slog.DiscardHandler),
+			Post: func(e hold.Event) { b.events = append(b.events, e) }, OnChange: func() {},
+		})
+		defer b.Close()
+		test(b)
+	})
+}
+
+type fakeEngine struct {
+	engine.Engine
+	engine.LocalDataLister
+}
+
+func (b *bench) updateAfter(d time.Duration, order hold.LocalDataOrder) {
+	b.now = b.now.Add(d)
+	b.follow(b.t.Context(), subject{LocalDataOrder: order}, true, "db2:5432", b.now)
+	synctest.Wait()
+}
+
+func (b *bench) wantEvents(passed ...bool) {
+	b.t.Helper()
+	var want []hold.Event
+	for _, p := range passed {
+		want = append(want, hold.LocalDataChecked{Check: "p1", Passed: p})
+	}
+	if !slices.Equal(b.events, want) {
+		b.t.Errorf("events %v, want %v", b.events, want)
+	}
+}
+
+func TestPeriodicLook(t *testing.T) {
+	withBench(t, func(b *bench) {
+		b.updateAfter(0, hold.LocalDataOrder{})
+		b.filled = true
+		b.updateAfter(lookInterval-1, hold.LocalDataOrder{})
+		if !b.Result().IsEmpty() {
+			b.t.Error("it looked again too early")
+		}
+		b.updateAfter(1, hold.LocalDataOrder{})
+		if b.Result().IsEmpty() {
+			b.t.Error("it did not look again")
+		}
+		b.updateAfter(0, hold.LocalDataOrder{DisposableTables: "shop.*"})
+		if got := b.Result(); !got.IsEmpty() || got.DisposableTables != "shop.*" {
+			b.t.Errorf("result %+v after a change of the policy", got)
+		}
+		b.wantEvents()
+	})
+}
+
+func TestCheckLooksAgainAndIsAnsweredOnce(t *testing.T) {
+	withBench(t, func(b *bench) {
+		b.updateAfter(0, hold.LocalDataOrder{})
+		b.filled = true
+		b.updateAfter(0, hold.LocalDataOrder{Check: "p1"})
+		b.filled = false
+		b.updateAfter(time.Minute, hold.LocalDataOrder{Check: "p1", DisposableTables: "*"})
+		b.wantEvents(false)
+		if got := b.Result(); got.IsEmpty() || got.Check != "p1" || b.queries[1].Mirror == "" {
+			b.t.Errorf("result %+v of queries %+v", got, b.queries)
+		}
+	})
+}
+
+func TestFailedLookDoesNotPass(t *testing.T) {
+	withBench(t, func(b *bench) {
+		b.err = errors.New("too many connections")
+		b.updateAfter(0, hold.LocalDataOrder{Check: "p1"})
+		b.wantEvents(false)
+	})
+}
+
+func TestSlowHandoverLooksAgain(t *testing.T) {
+	withBench(t, func(b *bench) {
+		b.updateAfter(0, hold.LocalDataOrder{Check: "p1"})
+		b.filled = true
+		if err := b.Confirm(b.t.Context(), "db2:5432"); err != nil {
+			b.t.Errorf("a recent check was repeated: %v", err)
+		}
+		b.now = b.now.Add(maxResultAge)
+		if b.Confirm(b.t.Context(), "db2:5432") == nil || b.Result().IsEmpty() {
+			b.t.Errorf("the rows of the meantime were missed: %+v", b.Result())
+		}
+		b.wantEvents(true, false)
+	})
+}

@@ -40,7 +40,7 @@ type actionResult struct {
 type actionRequest struct {
 	subject, by, reason, target, typed string
 	epoch                              uint64
-	acceptWarnings                     bool
+	acceptWarnings, acceptDiscard      bool
 }
 
 // actionsByKind returns the actions by the first segment of their URL path.
@@ -69,6 +69,7 @@ type confirmData struct {
 	Failure  string // why the action failed
 	May      bool
 	Accept   bool // a critical warning must be accepted
+	Discard  bool // the loss of unlogged rows or logical slots must be accepted
 
 	id string // of the subject, for the witness
 }
@@ -128,7 +129,8 @@ func (c *Console) handleAction(w http.ResponseWriter, r *http.Request) {
 	}
 	q := actionRequest{subject: d.id, by: c.options.By, reason: r.PostFormValue("reason"),
 		target: r.PostFormValue("target"),
-		typed:  r.PostFormValue("typed"), acceptWarnings: r.PostFormValue("accept") == "yes"}
+		typed:  r.PostFormValue("typed"), acceptWarnings: r.PostFormValue("accept") == "yes",
+		acceptDiscard: r.PostFormValue("discard") == "yes"}
 	if q.epoch, err = strconv.ParseUint(r.PostFormValue("epoch"), 10, 64); err != nil {
 		http.Error(w, "nothing was changed: the form has no epoch", http.StatusBadRequest)
 		return

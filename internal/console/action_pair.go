@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
@@ -17,7 +18,7 @@ func pairActions() []action {
 			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
 				m, err := a.Switchover(ctx, &witnessv1.SwitchoverRequest{
 					Pair: q.subject, Target: q.target, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
-					AcceptWarnings: q.acceptWarnings,
+					AcceptWarnings: q.acceptWarnings, AcceptDiscard: q.acceptDiscard,
 				})
 				return actionResult{procedure: m.GetProcedure()}, err
 			},
@@ -102,7 +103,7 @@ func (c *Console) setPairState(d *confirmData, p *witnessv1.Pair) {
 
 func questionOf(p *witnessv1.Pair, q *witnessv1.Verdict) question {
 	return question{table.Clean(q.GetQuestion()), view.AnswerFor(p, q), view.Preconditions(q), failedPreconditions(q),
-		q.GetOk(), view.OnlyCriticalWarning(q)}
+		q.GetOk(), view.NeededFlags(q)}
 }
 
 func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
@@ -110,10 +111,16 @@ func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
 	if err != nil {
 		return err
 	}
-	d.May, d.Accept = d.Question.ok || d.Question.waivable, d.Question.waivable
-	d.Effect = fmt.Sprintf("%s steps down once %s has every commit, so no data is lost. Clients are disconnected "+
+	d.May = d.Question.ok || d.Question.flags != nil
+	d.Accept = slices.Contains(d.Question.flags, view.AcceptWarningsFlag)
+	d.Discard = slices.Contains(d.Question.flags, view.AcceptDiscardFlag)
+	outcome := ", so no data is lost"
+	if d.Discard {
+		outcome = ", but the data that is named below is lost"
+	}
+	d.Effect = fmt.Sprintf("%s steps down once %s has every commit%s. Clients are disconnected "+
 		"and cannot write for about a second. If the switchover fails, %s stays primary.",
-		p.GetPrimary(), p.GetMirror(), p.GetPrimary())
+		p.GetPrimary(), p.GetMirror(), outcome, p.GetPrimary())
 	if p.GetPolicy().GetStrict() {
 		d.Effect += " The pair is strict, so commits also wait until " + p.GetPrimary() + " has rejoined as the mirror."
 	}

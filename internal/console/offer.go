@@ -38,7 +38,7 @@ func (c *Console) offerActions(ctx context.Context, explained *witnessv1.Explain
 	if view.StateOf(p).Level == view.Outage && p.GetProcedure() == nil {
 		o.Buttons = append(o.Buttons, button{"failover", "Preview a forced failover"})
 	}
-	o.addIf(switchover.ok || switchover.waivable, button{"switchover", "Switch over"}, "No switchover", switchover)
+	o.addIf(switchover.ok || switchover.flags != nil, button{"switchover", "Switch over"}, "No switchover", switchover)
 	if p.GetPause() != nil {
 		o.Buttons = append(o.Buttons, button{"resume", "Resume failover"})
 		return o

@@ -47,7 +47,7 @@ type question struct {
 	Preconditions [][]table.Cell
 	Failed        []string // details of the failed preconditions
 	ok            bool
-	waivable      bool // only a critical warning is in the way
+	flags         []string // see view.NeededFlags
 }
 
 // epoch is an entry of a pair's history of primaries.

@@ -85,8 +85,8 @@ func Answer(q *witnessv1.Verdict) table.Cell {
 		return table.Cell{Text: "yes, once the site lease expires", Style: table.Good}
 	case q.GetReady():
 		return table.Cell{Text: "yes, once the primary's leases expire", Style: table.Good}
-	case OnlyCriticalWarning(q):
-		return table.Cell{Text: "only with --accept-warnings", Style: table.Bad}
+	case NeededFlags(q) != nil:
+		return table.Cell{Text: "only with " + strings.Join(NeededFlags(q), " and "), Style: table.Bad}
 	case q.GetAsked() == "FAILOVER" && firstFailure(q) == "READINESS_CHECK_FAILED":
 		return table.Cell{Text: "it would be attempted, and may fail", Style: table.Bad}
 	default:
@@ -119,9 +119,26 @@ func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
 	return rows
 }
 
-// OnlyCriticalWarning reports whether a switchover is blocked only by a critical warning, which can be accepted.
-func OnlyCriticalWarning(q *witnessv1.Verdict) bool {
-	return firstFailure(q) == "CRITICAL_WARNING" // the witness checks it last
+// The flags that waive a precondition of a switchover.
+const (
+	AcceptWarningsFlag = "--accept-warnings"
+	AcceptDiscardFlag  = "--accept-discard"
+)
+
+// NeededFlags returns the flags with which a switchover would start. It returns nil if none is needed, or none helps.
+func NeededFlags(q *witnessv1.Verdict) (flags []string) {
+	for _, c := range q.GetPreconditions() {
+		switch {
+		case c.GetOk():
+		case c.GetReason() == "CRITICAL_WARNING":
+			flags = append(flags, AcceptWarningsFlag)
+		case c.GetReason() == "WOULD_DISCARD":
+			flags = append(flags, AcceptDiscardFlag)
+		default:
+			return nil
+		}
+	}
+	return flags
 }
 
 // firstFailure is the reason of the first precondition that would fail even if the primary were lost.

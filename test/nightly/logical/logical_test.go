@@ -86,7 +86,7 @@ func (c *consumers) refuseSwitchover(primary, mirror *fleet.Host) {
 	c.Query(primary, "select pg_create_logical_replication_slot('taken', 'pgoutput', failover => true)")
 	c.AwaitReport("own slot taken", true)
 	out, err := c.Fleet.Ctl(c.Context(), "pair", "switchover", fleet.PairName)
-	if err == nil || !strings.Contains(out, "--accept-warnings") {
+	if err == nil || !strings.Contains(out, "--accept-discard") {
 		c.Fatalf("a switchover that would lose a slot: %v\n%s", err, out)
 	}
 	c.Query(primary, "select pg_drop_replication_slot('taken')")

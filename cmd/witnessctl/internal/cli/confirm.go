@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // isInteractive reports whether a user can see a prompt and answer it.
@@ -79,7 +80,30 @@ func (r *runner) promptForHost(ctx context.Context, question, host string) (stri
 	}
 }
 
-const reasonCriticalWarning = "CRITICAL_WARNING"
+const reasonCriticalWarning, reasonWouldDiscard = "CRITICAL_WARNING", "WOULD_DISCARD"
+
+func acceptDiscardFlag(flags *pflag.FlagSet, accept *bool) {
+	flags.BoolVar(accept, "accept-discard", false, "go ahead even if unlogged rows or logical slots would be lost")
+}
+
+// acceptor is a request that can waive preconditions of a switchover.
+type acceptor interface {
+	GetAcceptWarnings() bool
+	GetAcceptDiscard() bool
+}
+
+// blocks reports whether a precondition fails although q does not waive it.
+func blocks(c *witnessv1.Precondition, q acceptor) bool {
+	switch {
+	case c.GetOk():
+		return false
+	case c.GetReason() == reasonCriticalWarning:
+		return !q.GetAcceptWarnings()
+	case c.GetReason() == reasonWouldDiscard:
+		return !q.GetAcceptDiscard()
+	}
+	return true
+}
 
 func acceptWarningsFlag(flags *pflag.FlagSet, accept *bool) {
 	flags.BoolVar(accept, "accept-warnings", false, "promote the mirror even if it reports a critical warning")

@@ -39,6 +39,7 @@ type campaignOptions struct {
 
 func (o *campaignOptions) defineFlags(flags *pflag.FlagSet) {
 	flags.Uint32Var(&o.order.AtOnce, "at-once", 4, "maximum `number` of pairs that are without a ready mirror at once")
+	acceptDiscardFlag(flags, &o.order.AcceptDiscard)
 	o.defineCommonFlags(flags)
 }
 

@@ -48,6 +48,7 @@ Confirm a drill by typing the primary's name, or with --confirm.`,
 	flags.BoolVar(&d.stop, "stop", false, "abort the running drill")
 	flags.StringVar(&d.confirmed, "confirm", "", "confirm the interruption by naming the primary `host`")
 	flags.BoolVar(&d.dry, "dry-run", false, "show the plan, and change nothing")
+	acceptDiscardFlag(flags, &d.request.AcceptDiscard)
 	waitFlag(flags, &d.noWait)
 	reasonFlag(flags, &d.request.Reason)
 	cmd.MarkFlagsMutuallyExclusive(drillSwitchover, drillPlug, "stop")
@@ -75,7 +76,7 @@ func (d *drillOptions) degree() witnessv1.DrillDegree {
 }
 
 func (r *runner) runDrill(ctx context.Context, name string, d *drillOptions) error {
-	q := &witnessv1.ExplainDrillRequest{Pair: name, Degree: d.degree()}
+	q := &witnessv1.ExplainDrillRequest{Pair: name, Degree: d.degree(), AcceptDiscard: d.request.GetAcceptDiscard()}
 	unspecified := q.GetDegree() == witnessv1.DrillDegree_DRILL_DEGREE_UNSPECIFIED
 	if unspecified {
 		q.Degree = witnessv1.DrillDegree_DRILL_DEGREE_PLUG

@@ -26,7 +26,8 @@ func (r *runner) pairRestart() *cobra.Command {
 		Use: "restart NAME", Short: "restart a pair's databases, one at a time",
 		Long: `Do a rolling restart, to apply the settings that "witnessctl pair show" lists as pending. The mirror
 restarts first. Then the pair switches over, and the former primary restarts as the mirror. The hosts have
-swapped roles afterwards.
+swapped roles afterwards. Unlike a plain restart, this one empties unlogged tables, also with --interrupt, so
+it needs --accept-discard if they have rows.
 
 If the mirror cannot take over, nothing is restarted unless you pass --interrupt, which restarts the primary
 in place, with downtime. No restart lowers PostgreSQL's max_connections or another setting that must not be
@@ -52,6 +53,7 @@ part, and waits for it regardless of --wait. --interrupt restarts no replica.`,
 				return err
 			}
 			o.order.Pairs, o.reason = []string{p.GetId()}, q.GetReason()
+			o.order.AcceptDiscard = q.GetAcceptDiscard()
 			r.warnOfDrainedTarget(p, p.GetMirror())
 			return r.scheduleCampaign(ctx, o)
 		}
@@ -84,6 +86,7 @@ part, and waits for it regardless of --wait. --interrupt restarts no replica.`,
 	cmd.MarkFlagsMutuallyExclusive("interrupt", "host")
 	registerCompletion(cmd, "host", r.completeReplica)
 	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
+	acceptDiscardFlag(cmd.Flags(), &q.AcceptDiscard)
 	reasonFlag(cmd.Flags(), &q.Reason)
 	waitFlag(cmd.Flags(), &o.noWait)
 	o.defineAtFlag(cmd, "interrupt", "host", "accept-warnings")
@@ -112,7 +115,7 @@ func (r *runner) restartReplicas(ctx context.Context, q *witnessv1.RestartReques
 		return err
 	}
 	p := a.GetPair()
-	if err := cmp.Or(e.checkPair(p), checkSwitchover(a, q.GetAcceptWarnings())); err != nil {
+	if err := cmp.Or(e.checkPair(p), checkSwitchover(a, q)); err != nil {
 		return err
 	}
 	for _, c := range p.GetReplicas() {
@@ -159,11 +162,10 @@ func (r *runner) restartReplica(
 }
 
 // checkSwitchover returns the first failed precondition of a switchover as a refusal, or nil.
-func checkSwitchover(a *witnessv1.ExplainPairResponse, acceptWarnings bool) error {
+func checkSwitchover(a *witnessv1.ExplainPairResponse, q acceptor) error {
 	for _, v := range a.GetVerdicts() {
 		for _, c := range v.GetPreconditions() {
-			accepted := acceptWarnings && c.GetReason() == reasonCriticalWarning
-			if v.GetAsked() == "SWITCHOVER" && !c.GetOk() && !accepted {
+			if v.GetAsked() == "SWITCHOVER" && blocks(c, q) {
 				refusal := &client.RefusalError{Reason: c.GetReason(), Detail: c.GetDetail()}
 				if mirror := a.GetPair().GetMirror(); c.GetReason() == "HOST_DRAINED" && isDrained(a.GetPair(), mirror) {
 					refusal.Remedy = "witnessctl host undrain " + mirror

@@ -38,6 +38,10 @@ mirror is well. It does so at most once an hour, and not when the disks of many 
 --mirror-lag-timeout is how long commits wait for a mirror that is behind but advances, as during a large
 transaction. A value below --mirror-timeout has no effect.
 
+--disposable-tables lists the unlogged tables whose rows a switchover, restart, drill, drain or upgrade may discard
+without --accept-discard. Write DATABASE.SCHEMA.TABLE without quotes, separate tables with commas, and use * for any
+text. The list replaces the previous one.
+
 --spare-after is how long the mirror may be gone before a spare (see "witnessctl replica") replaces it.
 
 --strict makes commits wait for a mirror however long that takes. The price: without a mirror, also after a

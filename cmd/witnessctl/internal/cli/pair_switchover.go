@@ -23,7 +23,7 @@ func (r *runner) pairSwitchover() *cobra.Command {
 		Long: `Swap primary and mirror. The primary stops accepting writes and steps down once the mirror has every
 commit, so no data is lost. If that fails, it stays primary. The mirror's warnings and expected promotion time
 are shown first. A critical warning, such as a missing pg_hba.conf rule, must be confirmed at the prompt or
-with --accept-warnings.
+with --accept-warnings. Unlogged rows and logical slots that would be lost need --accept-discard.
 
 Each step is printed as it happens. The switchover runs in the witness, and continues if you interrupt this
 command or a node fails. The result says how many client sessions were cut. With pgbouncer.drain in the
@@ -57,7 +57,7 @@ meanwhile, and keep doing so if there is no such spare.`,
 				Detail: q.GetTarget() + " is neither the mirror nor a replica of pair " + p.GetName()}
 		}
 		if o.dry {
-			return r.dryRunSwitchover(ctx, p.GetId(), q.GetAcceptWarnings())
+			return r.dryRunSwitchover(ctx, p.GetId(), q)
 		}
 		if err := r.printInfo("%s", r.newView().Beforehand(p, q.GetTarget())); err != nil {
 			return err
@@ -78,6 +78,7 @@ meanwhile, and keep doing so if there is no such spare.`,
 	})
 	cmd.Flags().StringVar(&q.Target, "to", "", "the new primary `host` (default: the mirror)")
 	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
+	acceptDiscardFlag(cmd.Flags(), &q.AcceptDiscard)
 	reasonFlag(cmd.Flags(), &q.Reason)
 	waitFlag(cmd.Flags(), &o.noWait)
 	cmd.Flags().BoolVar(&o.dry, "dry-run", false, "check whether a switchover could start now, and change nothing")
@@ -93,7 +94,7 @@ func (r *runner) switchByCampaign(
 ) error {
 	o.reason, o.order = q.GetReason(), &witnessv1.CampaignOrder{
 		Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_SWITCH, Pairs: []string{p.GetId()},
-		To: "host=" + cmp.Or(q.GetTarget(), p.GetMirror()), AtOnce: 1,
+		To: "host=" + cmp.Or(q.GetTarget(), p.GetMirror()), AtOnce: 1, AcceptDiscard: q.GetAcceptDiscard(),
 	}
 	if o.at != nil {
 		r.warnOfDrainedTarget(p, cmp.Or(q.GetTarget(), p.GetMirror()))
@@ -143,7 +144,7 @@ func checkSwitchToReplica(p *witnessv1.Pair, target string) error {
 }
 
 // dryRunSwitchover prints the preconditions of a switchover, and what it would move.
-func (r *runner) dryRunSwitchover(ctx context.Context, pair string, acceptWarnings bool) error {
+func (r *runner) dryRunSwitchover(ctx context.Context, pair string, q acceptor) error {
 	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainPair, &witnessv1.ExplainPairRequest{Pair: pair})
 	if err != nil {
 		return err
@@ -152,7 +153,8 @@ func (r *runner) dryRunSwitchover(ctx context.Context, pair string, acceptWarnin
 		return v.GetAsked() != "SWITCHOVER"
 	})
 	passes := slices.ContainsFunc(a.GetVerdicts(), func(v *witnessv1.Verdict) bool {
-		return v.GetOk() || acceptWarnings && view.OnlyCriticalWarning(v)
+		isBlocking := func(c *witnessv1.Precondition) bool { return blocks(c, q) }
+		return v.GetOk() || (view.NeededFlags(v) != nil && !slices.ContainsFunc(v.GetPreconditions(), isBlocking))
 	})
 	err = r.printResponse(a, func(v view.View) string {
 		text := v.Explain(a) + v.Moves(a.GetPair()) + v.Beforehand(a.GetPair(), "")

@@ -83,6 +83,7 @@ func (r *runner) pairUpgrade() *cobra.Command {
 	flags.BoolVar(&rollback, "rollback", false, "return to the old version, unless the new one was opened")
 	cmd.MarkFlagsMutuallyExclusive("to", "continue", "rollback")
 	cmd.MarkFlagsMutuallyExclusive("dry-run", "hold", "continue", "rollback")
+	flags.BoolVar(&q.AcceptDiscard, "accept-discard", false, "go ahead even if unlogged rows would be lost")
 	reasonFlag(flags, &q.Reason)
 	waitFlag(flags, &noWait)
 	e.defineFlags(flags)

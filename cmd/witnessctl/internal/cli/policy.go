@@ -100,6 +100,7 @@ type safeguardFlags struct {
 	strict                   bool
 	spareAfter, siteFailover durationOrOff
 	prefer, failback, sites  *string // nil if the flag was not given
+	disposableTables         *string // likewise
 }
 
 func (s *safeguardFlags) defineFlags(flags *pflag.FlagSet) {
@@ -112,6 +113,8 @@ func (s *safeguardFlags) defineFlags(flags *pflag.FlagSet) {
 	flags.Func("prefer", "the `host` that should be the primary, or off", setTextOrOff(&s.prefer))
 	flags.Func("failback", "`window` in UTC for switching back to it, such as \"daily 02:00-04:00\", or off",
 		setTextOrOff(&s.failback))
+	flags.Func("disposable-tables", "the unlogged `tables` that planned operations may empty, such as "+
+		"shop.public.cache_*, or off", setTextOrOff(&s.disposableTables))
 	flags.Func("sites", "the `sites` of primary and mirror, such as north,south, or auto", func(text string) error {
 		if text == "" {
 			return errors.New("name the sites, or use auto to accept the present ones")
@@ -136,13 +139,14 @@ func setTextOrOff(value **string) func(string) error {
 
 // addToPolicy adds the given flags to a policy. A nil policy stays nil if there are none.
 func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
-	names := []string{"strict", "spare-after", "site-failover", "prefer", "failback", "sites"}
+	names := []string{"strict", "spare-after", "site-failover", "prefer", "failback", "sites", "disposable-tables"}
 	if !slices.ContainsFunc(names, s.flags.Changed) {
 		return p
 	}
 	p = cmp.Or(p, &witnessv1.Policy{})
 	p.SpareAfter, p.SiteFailover = s.spareAfter.value, s.siteFailover.value
 	p.PreferredPrimary, p.FailbackWindow, p.Sites = s.prefer, s.failback, s.sites
+	p.DisposableTables = s.disposableTables
 	if s.flags.Changed("strict") {
 		p.Strict = &s.strict
 	}
@@ -156,6 +160,10 @@ func checkSafeguardsSet(want, got *witnessv1.Policy) error {
 	if ignoredLag || want.GetLeaveSick() && !got.GetLeaveSick() {
 		return errors.New("the witness is too old for --leave-sick and --mirror-lag-timeout, and has ignored them: " +
 			"upgrade all nodes, and set them with witnessctl pair set")
+	}
+	if want.GetDisposableTables() != got.GetDisposableTables() && want.GetDisposableTables() != "" {
+		return errors.New("the witness is too old for --disposable-tables, and has ignored it: upgrade all nodes, and " +
+			"repeat the command")
 	}
 	if want.GetSites() != "" && got.GetSites() == "" {
 		return errors.New("the witness is too old for --sites, and has ignored it: upgrade all nodes, and repeat the command")

@@ -21,6 +21,7 @@ defaults:
     rpo: 5m
     mirror_lag_timeout: 30s
     leave_sick: false
+    disposable_tables: off
     strict: false
     spare_after: 5m
     site_failover: off

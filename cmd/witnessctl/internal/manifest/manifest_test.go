@@ -168,6 +168,7 @@ func TestExportHasNoDrift(t *testing.T) {
 		p.Policy.Lease = durationpb.New(time.Duration(rapid.Int64Range(3e9, 3e11).Draw(t, "lease")))
 		p.Policy.SpareAfter = durationpb.New(rapid.SampledFrom([]time.Duration{-1, 0, time.Hour}).Draw(t, "spare"))
 		p.Policy.LeaveSick = new(rapid.Bool().Draw(t, "leave sick"))
+		p.Policy.DisposableTables = new(rapid.SampledFrom([]string{"", "*", "a.b.c, d.*"}).Draw(t, "disposable"))
 		p.Policy.MirrorLagTimeout = durationpb.New(rapid.SampledFrom([]time.Duration{0, time.Minute}).Draw(t, "lag"))
 		p.Policy.Drills = &witnessv1.DrillWindow{Day: rapid.Uint32Range(0, 7).Draw(t, "day"), From: 1380, Degree: 2}
 		p.Replicas = nodetest.Pair("", nodetest.Replicas).GetReplicas()

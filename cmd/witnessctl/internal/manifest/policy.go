@@ -18,6 +18,7 @@ type policy struct {
 	timing.Timeouts
 	strict, leaveSick       bool
 	sites, prefer, failback string
+	disposableTables        string
 	drills                  drills
 }
 
@@ -41,6 +42,7 @@ func toPolicy(m *witnessv1.Policy) policy {
 		},
 		strict: m.GetStrict(), sites: m.GetSites(), prefer: m.GetPreferredPrimary(),
 		failback: normalizeWindow(m.GetFailbackWindow()), leaveSick: m.GetLeaveSick(),
+		disposableTables: m.GetDisposableTables(),
 	}
 	if w := m.GetDrills(); w.GetDay() != 0 {
 		p.drills = drills{w.GetDay(), w.GetFrom(), w.GetTo(), w.GetDegree() == witnessv1.DrillDegree_DRILL_DEGREE_PLUG}
@@ -74,6 +76,7 @@ func encodeDifference(from, to policy) *witnessv1.Policy {
 		Sites:            ifChanged(from.sites, to.sites),
 		PreferredPrimary: ifChanged(from.prefer, to.prefer),
 		FailbackWindow:   ifChanged(from.failback, to.failback),
+		DisposableTables: ifChanged(from.disposableTables, to.disposableTables),
 	}
 	if d := to.drills; d != from.drills {
 		m.Drills = &witnessv1.DrillWindow{Day: d.day, From: d.from, To: d.to}

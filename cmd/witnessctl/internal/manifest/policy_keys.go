@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/tablelist"
 	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/internal/timing"
 	"github.com/witnessd/witnessd/internal/window"
@@ -42,6 +43,8 @@ func (p *policy) keys() []policyKey {
 		durationKey("rpo", &p.RPO),
 		durationKey("mirror_lag_timeout", &p.MirrorLagTimeout),
 		boolKey("leave_sick", &p.leaveSick),
+		withOff(policyKey{"disposable_tables", func() string { return p.disposableTables }, p.setDisposableTables}, off,
+			&p.disposableTables, ""),
 		boolKey("strict", &p.strict),
 		withOff(durationKey("spare_after", &p.SpareAfter), off, &p.SpareAfter, timing.SpareOff),
 		withOff(durationKey("site_failover", &p.SiteLimit), off, &p.SiteLimit, 0),
@@ -157,6 +160,11 @@ func (p *policy) setPrefer(name string) error {
 		return errors.New("must be a host's name")
 	}
 	return nil
+}
+
+func (p *policy) setDisposableTables(text string) error {
+	p.disposableTables = text
+	return tablelist.Check(text)
 }
 
 func normalizeWindow(text string) string {

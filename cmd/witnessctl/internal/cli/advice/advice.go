@@ -145,6 +145,8 @@ func pairAdvice(reason, pair string) string {
 		return "see witnessctl pair show " + pair
 	case "CRITICAL_WARNING":
 		return "fix the cause, or add --accept-warnings"
+	case "WOULD_DISCARD":
+		return "add --accept-discard if you accept that; see docs/guides/switchover.md"
 	case "ONLY_WATCHED":
 		return "for automatic failover, configure another engine for the instance (docs/reference/sql-server.md)"
 	case "GROUP_CHANGE":

@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"testing"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func TestDryRunNamesWhatWouldBeDiscarded(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		p := nodetest.Pair("sales")
+		c.setPair(p)
+		c.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{{
+			Asked: "SWITCHOVER", Preconditions: []*witnessv1.Precondition{{Reason: "WOULD_DISCARD", Detail: "slot hourly"}},
+		}}})
+		for flags, passes := range map[string]bool{"": false, " --accept-warnings": false, " --accept-discard": true} {
+			if got := c.run("pair switchover sales --dry-run" + flags); (got == exitDone) != passes {
+				t.Errorf("with %q: exit code %d", flags, got)
+			}
+		}
+		c.expect("pair switchover sales --dry-run --accept-discard", exitDone, "slot hourly", "only with --accept-discard")
+	})
+}
+
+func TestSetDisposableTables(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		p := nodetest.Pair("sales")
+		c.Say("SetPolicy", &witnessv1.SetPolicyResponse{Pair: p})
+		c.expect("pair set sales --disposable-tables shop.*", exitFailed, "too old")
+		c.expect("pair set sales --disposable-tables off", exitDone)
+		c.expectRequest("SetPolicy", &witnessv1.SetPolicyRequest{
+			Pair: "sales", Policy: &witnessv1.Policy{DisposableTables: new("")}, By: "ann@desk",
+		})
+	})
+}

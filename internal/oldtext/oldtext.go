@@ -28,11 +28,6 @@ func Reason(eventKind, text string) string {
 	return ""
 }
 
-// IsFenceChosen reports whether an agent's note on its fence level says that the configuration chose that level.
-func IsFenceChosen(note string) bool {
-	return strings.HasPrefix(note, "kernel: the configuration chose a weaker level")
-}
-
 // Impact returns the part of an event's text that states downtime and loss, or "".
 func Impact(text string) string {
 	if i := strings.Index(text, "clients were "); i >= 0 {

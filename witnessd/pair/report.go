@@ -148,7 +148,7 @@ type Report struct {
 	Starting     bool          // the agent has yet to check the database, so what Serving and Engine deny is unknown
 	Unmanaged    bool          // confirms a removal: the agent no longer manages the instance
 	OtherRight   bool          // a right or a promise is outstanding under another pair id (R16)
-	FenceLevel   string        // kernel, gate, watchdog, engine
+	FenceLevel   string        // kernel, gate, watchdog, none; release 0.5.0: engine
 	FenceNote    string        // why no stronger fence is in force; empty at level kernel
 	Watchdog     bool          // a watchdog kills the agent or resets the host if the agent hangs
 	Complaint    string        // the error that keeps the host from its role, with a remedy; may be empty

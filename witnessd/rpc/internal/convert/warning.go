@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/internal/durability"
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/saveddata"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
@@ -31,20 +30,8 @@ func normalizeWarnings(e *witnessv1.EngineState, host string) {
 	normalizeWarningList(e.GetWarnings(), host)
 }
 
-// normalizeRisks is normalizeWarnings for the risks. An agent of an earlier release reports none, but its fence level
-// implies one.
+// normalizeRisks is normalizeWarnings for the risks.
 func normalizeRisks(m *witnessv1.PairReport) {
-	if m.GetRisks() == nil && m.GetEpoch() > 0 && m.GetFenceLevel() == "engine" && m.GetFenceNote() != "" {
-		w := &witnessv1.Warning{
-			Code: "fence_fallback", Severity: witnessv1.Severity_SEVERITY_CRITICAL,
-			Text:   "the fence is at level engine, so split brain is possible if the agent is killed or frozen",
-			Remedy: "run witness-agent doctor on this host",
-		}
-		if oldtext.IsFenceChosen(m.GetFenceNote()) {
-			w.Code, w.Severity, w.Remedy = "fence_level_chosen", witnessv1.Severity_SEVERITY_NOTICE, ""
-		}
-		m.Risks = &witnessv1.Risks{Warnings: []*witnessv1.Warning{w}}
-	}
 	normalizeWarningList(m.GetRisks().GetWarnings(), m.GetMember().GetHost())
 }
 

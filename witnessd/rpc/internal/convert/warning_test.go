@@ -79,10 +79,11 @@ func TestRisksAreShownButRefuseNothing(t *testing.T) {
 	}{
 		"reported": {&witnessv1.Risks{Warnings: []*witnessv1.Warning{{Code: "agent_unreachable", Severity: critical}}},
 			"kernel: no", "agent_unreachable", true},
-		"none yet":              {&witnessv1.Risks{}, "kernel: no", "", false},
-		"older agent, fallback": {nil, "kernel: operation not permitted", "fence_fallback", true},
-		"older agent, chosen": {nil, "kernel: the configuration chose a weaker level (fence.level); watchdog: not enabled",
-			"fence_level_chosen", false},
+		"none yet": {&witnessv1.Risks{}, "kernel: no", "", false},
+		"level engine of release 0.5.0": {
+			&witnessv1.Risks{Warnings: []*witnessv1.Warning{{Code: "fence_fallback", Severity: critical}}},
+			"kernel: operation not permitted", "fence_fallback", true,
+		},
 	} {
 		m := &witnessv1.PairReport{
 			Pair: "id", Epoch: 1, Member: &witnessv1.Member{Host: "db1"}, Engine: &witnessv1.EngineState{},

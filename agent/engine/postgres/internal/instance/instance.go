@@ -40,6 +40,10 @@ type Instance struct {
 	configs  pgconfig.Cache  // of the connections that a failover may wait for
 	passfile background.Lane // for what a login reads and writes in the replication password file
 
+	// OwnTLS concerns this server's certificate, and pins those of its partners.
+	OwnTLS OwnTLS
+	pins   pins
+
 	lockedLogin atomic.Pointer[string] // the process ID of a login that waits; see connectUnlessLocked
 
 	mu           sync.Mutex    // guards the fields below; never held while waiting

@@ -137,6 +137,9 @@ func safeguardSettings(p *witnessv1.Pair) (text string) {
 	if p.GetPolicy().GetLeaveSick() {
 		text += ", switches over from a sick disk"
 	}
+	if tables := p.GetPolicy().GetDisposableTables(); tables != "" {
+		text += ", disposable tables " + table.Clean(tables)
+	}
 	if p.GetPolicy().GetStrict() {
 		text += ", strict"
 	}

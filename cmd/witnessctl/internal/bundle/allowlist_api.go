@@ -49,6 +49,7 @@ ListCampaignsResponse: campaigns drained free
 ListClustersResponse: clusters as_of next_page_token
 ListEventsResponse: events oldest newest as_of
 ListPairsResponse: pairs as_of next_page_token
+LocalData: tables=text slots=text incomplete error=text disposable_tables=text check
 Member: host instance link_address service_address engine system_id place
 NodeLink: node error=text rejected clock_offset
 NodeLinks: links
@@ -68,10 +69,10 @@ PairReport: pair member file_known epoch epoch_primary revision longest_lease re
 	partner_incarnation override partner_unknown challenge urgent hung_for knows_replicas sole commits_wait
 	epoch_mirror epoch_hosts followed primary_position lag stops_if_frozen site_request site_standby site_promise task
 	can_reclone can_upgrade delays gate_sessions marks lacks_mark keeps_commits only_marks_checked gate_address
-	checkpoint sessions_cut starting risks examination checks_settings settings_check health
+	checkpoint sessions_cut starting risks examination checks_settings settings_check health local_data
 PauseNote: by reason=text
 Policy: profile heartbeat lease guard mirror_timeout release_timeout promote_timeout rto rpo drills strict
-	spare_after site_failover preferred_primary failback_window sites leave_sick mirror_lag_timeout
+	spare_after site_failover preferred_primary failback_window sites leave_sick mirror_lag_timeout disposable_tables=text
 Precondition: name ok reason detail=detail primary_loss
 Prediction: pair fate host outage reason detail=detail
 Procedure: id kind step epoch target timeout accept_loss host_off by reason=text started hosts_off
@@ -102,13 +103,13 @@ request: accept_loss accept_warnings allow=rule api_address by campaign check_on
 	expected_epoch expected_revision force handover hold home_outage_ms host host_off hosts_off id interrupt kind labels
 	loss_more loss_ms lost member=section members=section mode name operation order=section outage_more outage_ms pair
 	policy=section primary procedure raft_address reason=text replica=section rollback rows rpo_met rpo_ms rto_met rto_ms
-	scheduled=section serial set=section set_labels target to twice unexamined unset version
+	accept_discard scheduled=section serial set=section set_labels target to twice unexamined unset version
 drills: day degree from to
 member: host instance
 members: host instance
-order: accept_loss at_once kind pairs program release_commits selector=section site_off stay to where
+order: accept_discard accept_loss at_once kind pairs program release_commits selector=section site_off stay to where
 policy: drills=section failback_window guard heartbeat lease mirror_timeout preferred_primary profile promote_timeout
-	release_timeout rpo rto site_failover sites spare_after strict leave_sick mirror_lag_timeout
+	release_timeout rpo rto site_failover sites spare_after strict leave_sick mirror_lag_timeout disposable_tables=text
 replica: delay member=section spare
 scheduled: at order=section
 selector: patterns restart_pending

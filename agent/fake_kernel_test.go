@@ -18,20 +18,21 @@ import (
 type fakeKernel struct {
 	w *world
 
-	mu      sync.Mutex
-	refuses error // by Guard
-	stuck   bool  // Open changes nothing
-	rules   bool
-	opened  bool
-	found   []fence.StartService
-	guarded []fence.Service
-	until   hold.Instant
-	endless bool
-	readers hold.Instant
-	shuts   []time.Time
-	letGo   int
-	closed  int
-	answers []hold.Answers // each change
+	mu       sync.Mutex
+	refuses  error // by Guard
+	stuck    bool  // Open changes nothing
+	rules    bool
+	opened   bool
+	found    []fence.StartService
+	guarded  []fence.Service
+	until    hold.Instant
+	endless  bool
+	readers  hold.Instant
+	shuts    []time.Time
+	letGo    int
+	closed   int
+	answers  []hold.Answers // each change
+	sessions hold.SessionDecision
 }
 
 func (k *fakeKernel) open(_ context.Context, o fence.KernelOptions) (kernelFence, error) {

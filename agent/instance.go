@@ -125,7 +125,8 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
 		PostAndWait: func(ctx context.Context, ev hold.Event) error { return a.postAndWait(ctx, i.name, ev) },
 	})
 	i.fences = a.fences.NewInstance(fencing.InstanceOptions{
-		Config: i.config, Engine: i.engine, Log: i.log, SetGateAnswers: i.routes.SetGateAnswers,
+		Config: i.config, Engine: i.engine, Log: i.log,
+		SetGateAnswers: i.routes.SetGateAnswers, SetGateSessions: i.routes.SetGateSessions,
 		HasLeft:    func(ctx context.Context, address, pair string) bool { return a.partners.HasLeft(ctx, address, pair) },
 		OnDeparted: func(d state.Departed) { a.post(departureOver{i.name, d}) },
 	}, file)

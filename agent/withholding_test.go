@@ -19,6 +19,12 @@ func (k *fakeKernel) SetAnswers(_ string, answers hold.Answers) {
 	k.answers = slices.Compact(append(k.answers, answers))
 }
 
+func (k *fakeKernel) SetSessions(_ string, d hold.SessionDecision) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.sessions = d
+}
+
 func (k *fakeKernel) Withholds(string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -137,8 +143,6 @@ func TestWithholdsUntilSafe(t *testing.T) {
 	}
 }
 
-func turnWithholdingOff(c *config.Config, _ *Options) { c.Fence.WithholdAnswers = false }
-
 func TestWithholdsAcrossRestart(t *testing.T) {
 	forEachHeartbeat(t, func(p withholdingPair) {
 		p.isolate()
@@ -146,7 +150,6 @@ func TestWithholdsAcrossRestart(t *testing.T) {
 		p.primary.stop()
 		p.setSilent(false)
 		p.changeDatabase(func(d *fakeDB) { d.onObserve = func() { d.st.Mirror.Flushed.Offset = 10 } })
-		p.primary.customize = turnWithholdingOff
 		p.primary.start()
 		p.wantAfter(time.Second, hold.AnswersWithheld)
 		p.changeDatabase(func(d *fakeDB) { d.onObserve, d.st.Mirror.Flushed = nil, d.st.Position })
@@ -180,12 +183,6 @@ func TestWithholdsNothing(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			p.isolate()
 		},
-		"turned off": func(p withholdingPair) {
-			p.primary.stop()
-			p.primary.customize = turnWithholdingOff
-			p.primary.start()
-			p.isolate()
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			forEachHeartbeat(t, func(p withholdingPair) {
@@ -207,11 +204,37 @@ func TestWithholdingAddsNoIdleReports(t *testing.T) {
 		}
 		with := countReports()
 		p.primary.stop()
-		p.primary.customize = turnWithholdingOff
+		p.primary.customize = func(c *config.Config, _ *Options) { c.Fence.Level = config.FenceGate } // without a gate
 		p.primary.start()
 		const jitter = 2 // one report of each host
 		if without := countReports(); with > without+jitter {
 			p.t.Errorf("%d reports with withholding, %d without", with, without)
 		}
+	})
+}
+
+// TestWithholdsWaitingSession stalls only replication, on an idle primary whose health checks are slow.
+func TestWithholdsWaitingSession(t *testing.T) {
+	const limit = 701 * time.Millisecond // as in docs/reference/fencing.md
+	forEachHeartbeat(t, func(p withholdingPair) {
+		wantAfter := func(delay time.Duration, want int) {
+			time.Sleep(delay)
+			k := p.primary.kernel
+			k.mu.Lock()
+			defer k.mu.Unlock()
+			if len(k.sessions.Withheld) != want || k.sessions.Discard {
+				p.t.Errorf("the decision is %+v, want %d withheld sessions", k.sessions, want)
+			}
+		}
+		p.changeDatabase(func(d *fakeDB) {
+			d.st.Position.Offset += 100
+			d.st.Mirror.Waiting = []hold.Session{{Port: 40000}}
+		})
+		wantAfter(limit, 1)
+		p.changeDatabase(func(d *fakeDB) { d.st.Mirror.Waiting = nil }) // canceled
+		wantAfter(500*time.Millisecond, 1)
+		p.changeDatabase(func(d *fakeDB) { d.st.Mirror.Flushed = d.st.Position })
+		wantAfter(201*time.Millisecond, 0)
+		p.wantAfter(0) // Other sessions were never affected.
 	})
 }

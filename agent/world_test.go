@@ -417,7 +417,7 @@ func (h *testHost) start() {
 		c.Witness.Endpoints = append(c.Witness.Endpoints, n.name)
 	}
 	if h.kernel != nil {
-		c.Fence = config.Fence{Level: config.FenceAuto, Table: "test", MirrorReads: true, WithholdAnswers: true}
+		c.Fence = config.Fence{Level: config.FenceAuto, Table: "test", MirrorReads: true}
 	}
 	logger := h.log
 	if logger == nil && testing.Verbose() {

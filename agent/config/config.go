@@ -87,7 +87,7 @@ func Default() Config {
 		Link:  Listen{Listen: ":7412"},
 		HTTP:  HTTP{Listen: "127.0.0.1:7413"},
 		Log:   Log{Level: "info", Format: "text"},
-		Fence: Fence{Level: FenceAuto, Table: "witness_agent", MirrorReads: true, WithholdAnswers: true},
+		Fence: Fence{Level: FenceAuto, Table: "witness_agent", MirrorReads: true},
 		Sick:  hosthealth.DefaultLimits(),
 	}
 }

@@ -20,9 +20,8 @@ type Fence struct {
 	Table string `yaml:"table"`
 	// MirrorReads lets clients read from a mirror through the kernel fence.
 	MirrorReads bool `yaml:"mirror_reads"`
-	// WithholdAnswers stops a primary's answers to clients while it reaches neither mirror nor witness, at the levels
-	// kernel and gate.
-	WithholdAnswers bool `yaml:"withhold_answers"`
+	// WithholdAnswers has no effect, and false is refused. Every file that setup wrote up to 0.5.0 has the key.
+	WithholdAnswers *bool `yaml:"withhold_answers,omitempty"`
 	// WatchdogDevice restarts the host when the agent hangs (/dev/watchdog); empty: none.
 	WatchdogDevice string `yaml:"watchdog_device"`
 }
@@ -41,6 +40,8 @@ type checker func(ok bool, format string, args ...any)
 func (f Fence) validate(check checker) {
 	check(slices.Contains(fenceLevels(), f.Level), "fence.level (%q) must be one of %s", f.Level,
 		strings.Join(fenceLevels(), ", "))
+	check(f.WithholdAnswers == nil || *f.WithholdAnswers,
+		"fence.withhold_answers can no longer be turned off, because a failover would lose canceled commits: delete the key")
 	check(plainTableName(f.Table), "fence.table (%q) must be 1 to 32 letters, digits and underscores, a letter first",
 		f.Table)
 	check(f.WatchdogDevice == "" || filepath.IsAbs(f.WatchdogDevice),

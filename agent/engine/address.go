@@ -3,7 +3,11 @@ package engine
 import (
 	"fmt"
 	"net"
+	"net/netip"
 	"strconv"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // CheckAddress validates a configured host:port. The host may be empty.
@@ -22,4 +26,13 @@ func CheckAddress(address string) error {
 func IsWildcardHost(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "" || host == "*" || ip != nil && ip.IsUnspecified()
+}
+
+// ParseSession reads a client's HOST:PORT as a database shows it, without brackets around an IPv6 address. ok is false
+// if there is no port, as for a Unix socket.
+func ParseSession(client string) (s hold.Session, ok bool) {
+	host, digits, _ := strings.CutLast(client, ":")
+	port, err := strconv.ParseUint(digits, 10, 16)
+	address, _ := netip.ParseAddr(host) // zero for a host name
+	return hold.Session{Addr: address.Unmap().WithZone(""), Port: uint16(port)}, err == nil
 }

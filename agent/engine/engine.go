@@ -75,6 +75,10 @@ type MirrorStatus struct {
 	// CommitWait is how long recent commits waited for the mirror's acknowledgment, for display. It is zero if the engine
 	// does not measure it, or if there was no recent commit.
 	CommitWait time.Duration
+	// Waiting are the TCP clients whose commit waits for the mirror, also behind another's (rule R30).
+	Waiting []hold.Session
+	// CanceledWaits is true while the mirror may lack a commit whose wait for it was canceled.
+	CanceledWaits bool
 }
 
 // State is the result of one health check. No field is older than the Observe call that returned it.

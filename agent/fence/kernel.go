@@ -93,6 +93,11 @@ type ruleset interface {
 	installRules(plan func() plan) error
 	// destroySockets resets the client connections of the service that have data left to send.
 	destroySockets(s Service) error
+	// withholdSessions destroys the discarded connections, and drops the data for exactly the withheld ones and those
+	// that it could not destroy. It returns the latter.
+	withholdSessions(s Service, withheld, discarded hold.Sessions) (hold.Sessions, error)
+	// listWithheldSessions returns the connections whose data is dropped.
+	listWithheldSessions(s Service) (hold.Sessions, error)
 	// checkIntact returns errLost if the rules differ from those that installRules created.
 	checkIntact() error
 	// changes signals any change of the rules, including the fence's own.
@@ -170,6 +175,7 @@ type target struct {
 	endless   bool   // the kernel may have an element without expiry
 	fresh     bool   // rules not installed yet
 	withheld  withheldAnswers
+	sessions  withheldSessions
 }
 
 func (w *target) isLive(now hold.Instant) bool {

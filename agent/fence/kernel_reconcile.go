@@ -52,6 +52,9 @@ func (k *Kernel) reconcile() error {
 		k.discardDue()
 		err = k.openDue()
 	}
+	if err == nil {
+		err = k.applySessionsDue()
+	}
 	if err != nil {
 		k.recheck = true
 	}
@@ -204,6 +207,9 @@ func (k *Kernel) installRules() error {
 			w.endless = w.right.Endless
 		}
 		w.fresh = false
+		if len(w.sessions.withheld) > 0 {
+			w.sessions.number++ // their sets may be new
+		}
 	}
 	return nil
 }

@@ -68,7 +68,11 @@ func (r *netRules) writeTable(c *nftables.Conn, in content, p plan) (int, error)
 	for _, s := range p.states {
 		known = append(known, s.service.Name)
 		sets, chains = append(sets, setNames(s.service)...), append(chains, chainNames(s.service.Name)...)
-		sets = append(sets, withheldSet(s.service))
+		sessionSets, err := w.writeSessionSets(in, s.service)
+		if err != nil {
+			return 0, err
+		}
+		sets = append(append(sets, withheldSet(s.service)), sessionSets...)
 		if err := w.writeElements(in, s); err != nil {
 			return 0, err
 		}
@@ -224,6 +228,7 @@ func (w *writer) writeService(b bases, resetClient *nftables.Chain, own agentCha
 	in, out := w.emptyChain(inChain(s)), w.emptyChain(outChain(s))
 	w.addRule(in, matchLocal(), matchAgentMark(), jumpTo(own.in))
 	w.addRule(out, jumpTo(own.out))
+	w.writeSessionRules(out, s)
 	input, output, forward := w.instanceChain(b.input, s), w.instanceChain(b.output, s), w.instanceChain(b.forward, s)
 	for _, address := range anyAddress(s.Addresses) {
 		w.addRule(input, matchDest(address), tcpPort(toPort, s.Port), jumpTo(in))

@@ -106,6 +106,12 @@ func (r *fakeRules) listInstances() ([]Shown, error) { return nil, r.recordCall(
 
 func (r *fakeRules) destroySockets(Service) error { return r.recordCall("destroy") }
 
+func (*fakeRules) listWithheldSessions(Service) (hold.Sessions, error) { return hold.Sessions{}, nil }
+
+func (r *fakeRules) withholdSessions(Service, hold.Sessions, hold.Sessions) (hold.Sessions, error) {
+	return hold.Sessions{}, r.recordCall("sessions")
+}
+
 func (r *fakeRules) checkIntact() error       { return r.recordCall("intact") }
 func (r *fakeRules) changes() <-chan struct{} { return nil }
 func (r *fakeRules) close() error             { return r.recordCall("close") }

@@ -169,7 +169,12 @@ func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*rela
 		tuneTCP(server, partnerKeepAlive())
 		tunePartner(server)
 	}
-	return &relay{route: w, client: n.conn, server: server, first: first}, nil
+	seenAs := server.LocalAddr()
+	if g.o.ProxyProtocol {
+		seenAs, _ = n.addressesForDatabase()
+	}
+	tcp, _ := seenAs.(*net.TCPAddr)
+	return &relay{route: w, client: n.conn, server: server, seenAs: tcp.AddrPort(), first: first}, nil
 }
 
 // dialTCP is the default dialer.

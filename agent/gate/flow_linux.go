@@ -98,7 +98,7 @@ func (l *loop) moveBytes(n *loopRelay, end int) (more bool, how closeReason) {
 	for moved := 0; moved < turnSize; {
 		switch {
 		case f.hasPending():
-			if !to.writable || end == serverEnd && n.route.isWithheld() {
+			if !to.writable || end == serverEnd && n.route.withheld.Load().covers(n.relay) {
 				l.savePending(f)
 				return false, stillOpen
 			}

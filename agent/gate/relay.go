@@ -1,12 +1,17 @@
 package gate
 
-import "net"
+import (
+	"net"
+	"net/netip"
+)
 
 // relay is a client connection and its upstream connection.
 type relay struct {
 	route  *activeRoute
 	client net.Conn
 	server net.Conn
+	// seenAs is the client's address as the local database sees it.
+	seenAs netip.AddrPort
 	// first is sent to the server before relaying starts: a PROXY header, and the bytes read while looking for one.
 	first []byte
 }

@@ -20,6 +20,8 @@ type session struct {
 	Pending [2][]byte `json:"pending"` // read from this end, and not yet written to the other
 	Shut    [2]bool   `json:"shut"`    // the EOF of this end was forwarded
 	Sockets [2]int    `json:"-"`
+
+	SeenAs netip.AddrPort `json:"seen_as,omitzero"`
 }
 
 // InheritSessions takes the sessions out of a file from Options.KeepSessions. They stay suspended until ResumeSessions

@@ -18,7 +18,7 @@ func (l *loop) suspendRelays() {
 		return
 	}
 	for n := range l.all {
-		if !n.route.isOpen(l.gate.o.Clock) || n.route.isWithheld() {
+		if !n.route.isOpen(l.gate.o.Clock) || n.route.withheld.Load().covers(n.relay) {
 			continue
 		}
 		if s, ok := n.suspend(); ok {
@@ -30,7 +30,7 @@ func (l *loop) suspendRelays() {
 
 // suspend moves the relay's sockets and unwritten data to a session. If that fails, the relay must be reset.
 func (n *loopRelay) suspend() (s session, ok bool) {
-	s.Partner = n.route.partner
+	s.Partner, s.SeenAs = n.route.partner, n.seenAs
 	for end := range n.flows {
 		f := &n.flows[end]
 		piped := make([]byte, f.piped)
@@ -49,7 +49,7 @@ func (n *loopRelay) suspend() (s session, ok bool) {
 
 // resumeSessionLocked hands a session to a loop.
 func (g *Gate) resumeSessionLocked(s session) {
-	n := newLoopRelay(&relay{route: g.active}, s.Sockets[clientEnd], s.Sockets[serverEnd])
+	n := newLoopRelay(&relay{route: g.active, seenAs: s.SeenAs}, s.Sockets[clientEnd], s.Sockets[serverEnd])
 	for end, fd := range s.Sockets {
 		n.flows[end] = flow{rest: s.Pending[end], ended: s.Shut[end], shut: s.Shut[end]}
 		_ = unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{}) // undoes reset

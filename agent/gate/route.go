@@ -63,8 +63,8 @@ type activeRoute struct {
 
 	until atomic.Int64  // the expiry instant, or a sentinel
 	done  chan struct{} // closed when the route ends
-	// withheld is set while no data may go to clients. Its channel is closed when the data is delivered.
-	withheld atomic.Pointer[chan struct{}]
+	// withheld is nil while data may go to every client.
+	withheld atomic.Pointer[withholding]
 }
 
 func newActiveRoute(r Route) *activeRoute {

@@ -155,11 +155,13 @@ func (s *State) advanceMarks(now Instant, o *out) {
 }
 
 // markAcknowledged makes the primary's mark. While a failover is possible, it covers only what the mirror has
-// confirmed. A mark that is made with a sole right is on the mirror before the pair arms again (rule R8).
+// confirmed, unless a canceled wait may have acknowledged more. A mark that is made with a sole right is on the mirror
+// before the pair arms again (rule R8).
 func (s *State) markAcknowledged() {
 	d, e := &s.data, &s.engine
 	point := e.Confirmed
-	if s.trustedSole() && e.Commits == CommitsAlone {
+	commitsAlone := s.trustedSole() && e.Commits == CommitsAlone
+	if commitsAlone || e.CanceledWaits {
 		point = e.History.End()
 	}
 	if !point.SameBranch(e.History.End()) {

@@ -208,6 +208,10 @@ type Observation struct {
 	Flushing bool
 	// MirrorBacklog is how many bytes the mirror has not confirmed, for display; 0: none or unknown.
 	MirrorBacklog uint64
+	// Waiting are the TCP clients whose commit waits for the mirror.
+	Waiting []Session
+	// CanceledWaits is set while the mirror may lack a commit whose wait for it was canceled.
+	CanceledWaits bool
 	// AnswersWithheld is set while the agent withholds the database's answers to clients (rule R30).
 	AnswersWithheld bool
 	// Refused is set if the running database rejects the agent's login. It gives the reason and a remedy. Fields

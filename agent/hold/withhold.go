@@ -30,15 +30,14 @@ const (
 	AnswersDiscarded // the connections with withheld answers are reset; later answers are delivered
 )
 
-// Withholder decides when a primary withholds its answers to clients (rule R30).
+// Withholder decides when a primary withholds its answers to all clients (rule R30).
 //
 // A database reports success for a commit whose wait for the mirror is canceled, as by a driver's query timeout. A
 // primary that needs a lease and reaches neither mirror nor witness is about to be replaced, which would lose that
 // commit. So its answers are withheld, and delivered only once the mirror has the commits or the pair is exposed.
 //
-// Commits that merely stay unconfirmed withhold nothing. A mirror whose disk pauses looks the same as a stalled link,
-// and the first health check may see a commit 600 ms late. To beat a 1 s timeout, any pause of the mirror above about
-// 200 ms would have to stop every reader (docs/reference/fencing.md).
+// It covers the commits that [SessionWithholder] cannot see in time. Those are safe only if their mark reaches the mirror
+// or the witness, and such a primary reaches neither.
 //
 // It only reads [State], and no lease depends on it.
 type Withholder struct {

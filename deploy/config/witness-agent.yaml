@@ -71,9 +71,6 @@ fence:
   table: witness_agent
   # Let clients through the kernel fence to read from a replicating mirror or replica (hot standby).
   mirror_reads: true
-  # Withhold a primary's answers to clients while it reaches neither its mirror nor the witness, so that a commit that a
-  # query timeout cancels is not reported as a success and then lost in the failover. Levels kernel and gate only.
-  withhold_answers: true
   # A watchdog device that restarts the host when this agent hangs, such as /dev/watchdog; empty: none.
   watchdog_device: ""
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -13,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
@@ -81,8 +83,8 @@ func (e *Engine) observeKilledWaits(
 	}
 	warn(state, warning.CommitWaitKilled.With(
 		fmt.Sprintf("%d commits succeeded without the mirror, because a wait was killed (KILL QUERY or a query "+
-			"timeout); a failover would lose them", count),
-		"bring the mirror back, and keep query timeouts above the lease"))
+			"timeout); the mirror is not promoted without them", count),
+		"bring the mirror back"))
 	if k.upTo != nil {
 		return nil
 	}
@@ -91,6 +93,20 @@ func (e *Engine) observeKilledWaits(
 		k.upTo = logged.End()
 	}
 	return err
+}
+
+// listWaitingSessions returns the TCP clients whose commit waits for the mirror. Only the leader of a group commit shows
+// that, but its followers succeed with it, and the groups behind it wait too.
+func listWaitingSessions(all []sqlconn.Row) (sessions []hold.Session) {
+	if !slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror) {
+		return nil
+	}
+	for _, row := range all {
+		if session, ok := engine.ParseSession(row["host"]); ok && (row.WaitsForMirror() || row.MayFollowGroupCommit()) {
+			sessions = append(sessions, session)
+		}
+	}
+	return sessions
 }
 
 func (e *Engine) recordKilledWaits(ctx context.Context) {

@@ -279,6 +279,7 @@ func (e *Engine) observePrimary(
 	if err := e.observeReceivers(ctx, r, status, all, state); err != nil {
 		return err
 	}
+	state.Mirror.Waiting, state.Mirror.CanceledWaits = listWaitingSessions(all), e.killed.count.Load() > 0
 	if e.trackCatchUp(proved, state) && slices.ContainsFunc(all, sqlconn.Row.WaitsForSpace) {
 		// The position includes transactions that the server cannot write. The mirror has every acknowledged
 		// commit, so it must not appear to lag.

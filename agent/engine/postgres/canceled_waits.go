@@ -42,11 +42,12 @@ func (e *Engine) observeCanceledWaits(ctx context.Context, r *postmaster.Run, at
 			Flushed: pgwal.LSN(state.Position.Offset), Confirmed: pgwal.LSN(state.Mirror.Confirmed.Offset),
 		}
 		update = func() error { return w.Observe(s) }
-		if w.Unconfirmed() > 0 && !s.Released {
+		state.Mirror.CanceledWaits = w.Unconfirmed() > 0 && !s.Released
+		if state.Mirror.CanceledWaits {
 			state.Warnings = append(state.Warnings, warning.CanceledWaits.With(
 				"commits whose wait for the mirror was canceled are visible on the primary but not yet on the "+
-					"mirror; clients may have been told that they succeeded, and a failover would discard them",
-				"bring the mirror back, and keep query timeouts above the lease"))
+					"mirror; clients may have been told that they succeeded, so the mirror is not promoted without them",
+				"bring the mirror back"))
 		}
 	}
 	count := func(context.Context) { e.logCountError(update()); w.busy.Store(false) }

@@ -52,9 +52,10 @@ select r.recovering,
 	pg_snapshot_xmax(pg_current_snapshot()),
 	(select written_lsn > flushed_lsn or exists (select from pg_stat_get_activity(w.pid) where wait_event_type = 'IO')
 		from pg_stat_wal_receiver w where status = 'streaming'),
+	r.waiting,
 	` + walSQL + `,
 	` + replicasSQL + `
-from (select pg_is_in_recovery() as recovering offset 0) r
+from (select pg_is_in_recovery() as recovering, ` + waitingSQL + ` as waiting offset 0) r
 left join lateral (
 	select count(*) = 1 and bool_and(own and state <> 'stopping') as attached,
 		max(flush_lsn) filter (where own) as flush_lsn,
@@ -202,7 +203,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	if err != nil {
 		return err
 	}
-	wal := e.newWALSample(r, row[21:])
+	wal := e.newWALSample(r, row[22:])
 	e.health.progress.segmentSize.Store(wal.Dir.SegmentSize)
 	state.SystemID, state.ServerVersion = wal.SystemID, row.Text(16)
 	e.health.setPreAuthDelay(time.Duration(pgconf.WholeNumber(row.Text(15))) * time.Second)
@@ -215,7 +216,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	if state.Role = engine.RolePrimary; row.Bool(0) {
 		state.Role = engine.RoleMirror
 	}
-	e.observeReplicas(ctx, r, row[24:], state)
+	e.observeReplicas(ctx, r, row[25:], state)
 	if state.Role == engine.RoleMirror {
 		return e.observeStandby(ctx, r, row, wal, state)
 	}
@@ -247,6 +248,7 @@ func (e *Engine) observePrimary(
 	e.reportHistory(e.walEnd.ObserveServer(ctx, wal), state)
 	e.highWater.primary = r
 	state.Mirror.Attached = row.Bool(6)
+	state.Mirror.Waiting = parseWaitingSessions(row.Text(21))
 	state.Mirror.CommitWait = e.commitWait.addSample(time.Duration(pgconf.WholeNumber(row.Text(18))) * time.Microsecond)
 	// Transaction IDs are current and need no catalog, unlike the statistics, which also count reads.
 	if ended, err := strconv.ParseUint(row.Text(19), 10, 64); err == nil {

@@ -16,8 +16,9 @@ type InstanceOptions struct {
 	Config config.Instance
 	Engine engine.Engine
 	Log    *slog.Logger
-	// SetGateAnswers passes a decision of rule R30 to the instance's gate.
-	SetGateAnswers func(hold.Answers)
+	// SetGateAnswers and SetGateSessions pass the decisions of rule R30 to the instance's gate.
+	SetGateAnswers  func(hold.Answers)
+	SetGateSessions func(hold.SessionDecision)
 	// HasLeft asks the agent at an address whether it knows that it has left a pair.
 	HasLeft func(ctx context.Context, address, pair string) bool
 	// OnDeparted is called from the background with a host that the loop must pass to DropDeparted.

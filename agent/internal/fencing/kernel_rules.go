@@ -20,6 +20,7 @@ type Kernel interface {
 	Bounded(instance string) bool
 	OpenForReads(instance string, until hold.Instant)
 	SetAnswers(instance string, answers hold.Answers)
+	SetSessions(instance string, d hold.SessionDecision)
 	Withholds(instance string) bool
 	Shut(instance string) error
 	LetGo(instance string) error

@@ -3,7 +3,6 @@ package fencing
 import (
 	"context"
 
-	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
@@ -13,6 +12,9 @@ type withholding struct {
 	enabled bool
 	answers hold.Answers // as last applied
 	next    hold.Instant // when UpdateWithholding must run again
+
+	sessions         hold.SessionWithholder
+	sessionsWithheld bool // as last applied
 }
 
 // RecordEvent notes the contact that an event proves. It must precede the event's step.
@@ -28,8 +30,10 @@ func (f *Instance) UpdateWithholding(
 	ctx context.Context, s *hold.State, last hold.LastRequests, now hold.Instant,
 ) (askPartner, askWitness bool) {
 	w := &f.withhold
+	if d := w.sessions.Decide(s, now); d.Changed {
+		f.applySessions(ctx, d)
+	}
 	if !w.enabled {
-		// What the previous agent process withheld needs a decision even if the key was turned off since.
 		inherited := f.kernel.on.Load() && f.kernel.fence.Withholds(f.kernel.name)
 		if !inherited && !f.MayWithhold(s) {
 			return false, false
@@ -46,11 +50,25 @@ func (f *Instance) UpdateWithholding(
 	return d.AskPartner <= now, d.AskWitness <= now
 }
 
-// MayWithhold reports whether withholding is configured, and the instance is at fence level kernel or gate.
+// MayWithhold reports whether the instance is in a pair, and at fence level kernel or gate.
 func (f *Instance) MayWithhold(s *hold.State) bool {
-	c := f.host.o.Config.Fence
-	atGateLevel := f.o.Config.Gate.Exclusive && c.Level != config.FenceEngine
-	return c.WithholdAnswers && s.File.Pair != "" && (f.kernel.on.Load() || atGateLevel)
+	return s.File.Pair != "" && (f.kernel.on.Load() || f.o.Config.Gate.Exclusive)
+}
+
+// applySessions passes a decision about single sessions to the kernel fence and the gate.
+func (f *Instance) applySessions(ctx context.Context, d hold.SessionDecision) {
+	if f.kernel.on.Load() {
+		f.kernel.fence.SetSessions(f.kernel.name, d)
+	}
+	f.o.SetGateSessions(d)
+	was := f.withhold.sessionsWithheld
+	f.withhold.sessionsWithheld = len(d.Withheld) > 0
+	switch {
+	case d.Discard:
+		f.o.Log.WarnContext(ctx, "resetting the sessions whose commits the mirror has not confirmed")
+	case !was:
+		f.o.Log.DebugContext(ctx, "withholding the answers of sessions that wait for the mirror", "sessions", len(d.Withheld))
+	}
 }
 
 // applyAnswers passes a decision to the kernel fence and the gate. AnswersWithheld is repeated, because each of them

@@ -53,6 +53,7 @@ func (m *Monitor) runHealthChecks(ctx context.Context) {
 	for {
 		began := m.o.Clock()
 		seen := m.checkHealth(ctx)
+		wasIdle := inRow >= checksUntilIdle
 		inRow++
 		// The agent's own commits are too rare to show in two consecutive checks. Under client writes, slower
 		// checks would prolong the commit stall after a mirror is lost.
@@ -65,6 +66,9 @@ func (m *Monitor) runHealthChecks(ctx context.Context) {
 		pause := probeInterval - m.o.Clock().Sub(began)
 		if m.isSettling(seen, began) {
 			pause = settleInterval
+		}
+		if wasIdle && len(seen.Waiting) > 0 {
+			pause = hold.StallDelay // The commit may have waited for a whole idleInterval already.
 		}
 		if inRow >= checksUntilIdle && m.mayIdle.Load() {
 			pause, beats = idleInterval, m.beats
@@ -113,7 +117,7 @@ func (m *Monitor) isSettling(e hold.Observation, now hold.Instant) bool {
 func isIdle(before, e hold.Observation) bool {
 	return e.Role == hold.RolePrimary && e.Commits == hold.CommitsHeld && e.MirrorAttached && e.LossBound == 0 &&
 		e.Refused == "" && e.Stalled == 0 && e.Run == before.Run && e.Timeline == before.Timeline &&
-		e.Position-before.Position <= maxIdleGrowth && e.MirrorFlushed >= before.Position
+		e.Position-before.Position <= maxIdleGrowth && e.MirrorFlushed >= before.Position && len(e.Waiting) == 0
 }
 
 // minUptime is how long a database must run for its exit not to count as another failed start.
@@ -220,6 +224,7 @@ func toObservation(st engine.State, began hold.Instant) hold.Observation {
 	}
 	e.Warnings, e.Warning, e.OnlyKept = engineWarnings(st), "", false
 	e.CommitWait, e.MirrorReceiving, e.MirrorBacklog = st.Mirror.CommitWait, st.Mirror.Receiving, st.Mirror.Backlog
+	e.Waiting, e.CanceledWaits = st.Mirror.Waiting, st.Mirror.CanceledWaits
 	e.Databases = slices.Clone(st.Databases)
 	for n := range e.Databases {
 		e.Databases[n].Detail = engine.OneLine(e.Databases[n].Detail)

@@ -41,6 +41,13 @@ func (r *Router) OpenGate(
 // ClearGate cuts the gate's clients. It is safe for concurrent use.
 func (r *Router) ClearGate() { r.gate.clearRoute() }
 
+// SetGateSessions passes a decision of rule R30 about single sessions to the gate, if there is one.
+func (r *Router) SetGateSessions(d hold.SessionDecision) {
+	if r.gate.proxy != nil {
+		r.gate.proxy.SetSessions(d)
+	}
+}
+
 // SetGateAnswers passes a decision of rule R30 to the gate, if there is one.
 func (r *Router) SetGateAnswers(answers hold.Answers) {
 	if r.gate.proxy != nil {

@@ -22,9 +22,9 @@ import (
 )
 
 type options struct {
-	engine, programs    string
-	partitions          int
-	withhold, gateFence bool
+	engine, programs string
+	partitions       int
+	gateFence        bool
 }
 
 func main() {
@@ -32,7 +32,6 @@ func main() {
 	flag.StringVar(&o.engine, "engine", "postgres", "postgres or mariadb")
 	flag.StringVar(&o.programs, "programs", "", "directory with the programs to run, instead of building them")
 	flag.IntVar(&o.partitions, "partitions", 0, "test query timeouts in this many partitions, instead of a pulled cable")
-	flag.BoolVar(&o.withhold, "withhold", true, "fence.withhold_answers in the partitions; without it, rows must be lost")
 	flag.BoolVar(&o.gateFence, "gate-fence", false, "use fence level gate in the partitions (mariadb)")
 	slack := flag.Int("slack", 1, "multiplies the time within which clients must write again")
 	flag.Parse()

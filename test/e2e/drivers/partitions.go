@@ -99,12 +99,12 @@ func runPartitions(ctx context.Context, o options, f *fleet.Fleet, page manual.P
 			return fmt.Errorf("partition %d: %w\n%s", n+1, err, f.AllLogs(30))
 		}
 	}
-	return poll.Want(o.withhold || result.Lost > 0, "no row was lost without withholding, so this proves nothing")
+	return nil
 }
 
 // configureFence restarts the host's agent if the options differ from its defaults.
 func (p *partitions) configureFence(h *fleet.Host) error {
-	if p.withhold && !p.gateFence {
+	if !p.gateFence {
 		return nil
 	}
 	path := filepath.Join(filepath.Dir(h.Path(fleet.RunDir)), "witness-agent.yaml")
@@ -112,13 +112,8 @@ func (p *partitions) configureFence(h *fleet.Host) error {
 	if err != nil {
 		return err
 	}
-	level := "kernel"
-	if p.gateFence {
-		level = "gate"
-		config = regexp.MustCompile(`gate: \{`).ReplaceAll(config, []byte("gate: {exclusive: true, "))
-	}
-	config = regexp.MustCompile(`(?m)^fence: .*`).ReplaceAll(config,
-		fmt.Appendf(nil, "fence: {level: %s, withhold_answers: %t}", level, p.withhold))
+	config = regexp.MustCompile(`gate: \{`).ReplaceAll(config, []byte("gate: {exclusive: true, "))
+	config = regexp.MustCompile(`(?m)^fence: .*`).ReplaceAll(config, []byte("fence: {level: gate}"))
 	if err := os.WriteFile(path, config, 0o600); err != nil {
 		return err
 	}
@@ -256,9 +251,7 @@ func (p *partitions) judgeWriters(ctx context.Context, primary *fleet.Host, writ
 			id, _ := strconv.ParseInt(row, 10, 64) // NULL: no rows
 			rows[id] = true
 		}
-		if h.Copies = []workload.Copy{workload.CopyOfRows(rows, h.First)}; !p.withhold {
-			h.Permits = []check.Permit{{Why: "answers are not withheld", Until: time.Now(), Unstated: true}}
-		}
+		h.Copies = []workload.Copy{workload.CopyOfRows(rows, h.First)}
 		r := check.Judge(h)
 		p.result.Lost, p.result.Findings = p.result.Lost+r.Lost, append(p.result.Findings, r.Findings...)
 		if fmt.Printf(" | %s: lost %d of %d", w.name, r.Lost, r.Commits); r.Err() != nil {

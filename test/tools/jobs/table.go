@@ -88,8 +88,7 @@ var nightlyJobs = []job{
 	{"demo-sites", 5 * minute, [][]string{{"demo"}}, "make demo-sites"},
 	{"drivers", 5 * minute, inTurn, "run e2e/drivers -engine $ENGINE -slack $SLACK"},
 	{"apps", 35 * minute, once, `run e2e/apps -slack $SLACK -results "$OUT.jsonl" -logs "$OUT-logs"`},
-	{"timeouts", 15 * minute, sideBySide, `run e2e/drivers -engine $ENGINE -partitions 4 -withhold=false
-		run e2e/drivers -engine $ENGINE -partitions 20
+	{"timeouts", 15 * minute, sideBySide, `run e2e/drivers -engine $ENGINE -partitions 20
 		[ $ENGINE != mariadb ] || run e2e/drivers -engine $ENGINE -partitions 4 -gate-fence`},
 	{"compat", 15 * minute, once, "make compat"},
 	{"power-cuts", 10 * minute, once, "gotest -tags long ./test/fleet -v -run '^TestPowerCuts$' -all-power-cuts"},

@@ -68,6 +68,20 @@ const waitingState = "Waiting for semi-sync ACK"
 // WaitsForMirror reports whether a session's commit waits for the mirror.
 func (r Row) WaitsForMirror() bool { return strings.HasPrefix(r["state"], waitingState) }
 
+// MayFollowGroupCommit reports whether a session may wait for another one to commit for it. No state says so: the
+// session keeps the last one of its statement.
+func (r Row) MayFollowGroupCommit() bool {
+	switch r["state"] {
+	case "Commit", "Writing to binlog":
+		return r.MayCommit()
+	case "", "starting", "Query end": // DROP TABLE, XA COMMIT and implicit commits, but briefly any other statement too
+		verb, _, _ := strings.Cut(strings.ToLower(r["info"]), " ")
+		return r.MayCommit() && !slices.Contains([]string{"", "select", "show", "with"}, verb)
+	default:
+		return false
+	}
+}
+
 // WaitsForSpace reports whether a session waits for disk space.
 func (r Row) WaitsForSpace() bool { return strings.Contains(r["state"], "free space") }
 

@@ -1,0 +1,25 @@
+//go:build linux
+
+package postgres
+
+import (
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// waitingSQL lists the TCP clients whose commit waits for the mirror. A commit is flushed before it waits, so a flush
+// position that is read afterwards includes them all.
+const waitingSQL = `(select string_agg(host(client_addr) || ':' || client_port, ' ') from pg_stat_get_activity(null)
+	where wait_event = 'SyncRep' and client_port > 0)`
+
+// parseWaitingSessions reads the result of waitingSQL.
+func parseWaitingSessions(list string) (sessions []hold.Session) {
+	for client := range strings.FieldsSeq(list) {
+		if session, ok := engine.ParseSession(client); ok {
+			sessions = append(sessions, session)
+		}
+	}
+	return sessions
+}

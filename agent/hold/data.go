@@ -34,6 +34,8 @@ type DataFile struct {
 type dataState struct {
 	marks lineage.Marks
 	own   lineage.Mark // the last mark that this host made as the primary
+	// canceled is the end of its data when the mirror last lacked a commit whose wait was canceled.
+	canceled lineage.Point
 
 	// A mark can be newer than an observation, so awaited is compared only with one that began after awaitedAt.
 	awaited   lineage.Mark
@@ -155,13 +157,14 @@ func (s *State) advanceMarks(now Instant, o *out) {
 }
 
 // markAcknowledged makes the primary's mark. While a failover is possible, it covers only what the mirror has
-// confirmed, unless a canceled wait may have acknowledged more. A mark that is made with a sole right is on the mirror
-// before the pair arms again (rule R8).
+// confirmed. A mark that is made with a sole right is on the mirror before the pair arms again (rule R8).
 func (s *State) markAcknowledged() {
 	d, e := &s.data, &s.engine
 	point := e.Confirmed
-	commitsAlone := s.trustedSole() && e.Commits == CommitsAlone
-	if commitsAlone || e.CanceledWaits {
+	if e.CanceledWaits {
+		d.canceled = e.History.End()
+	}
+	if s.trustedSole() && e.Commits == CommitsAlone {
 		point = e.History.End()
 	}
 	if !point.SameBranch(e.History.End()) {
@@ -172,6 +175,19 @@ func (s *State) markAcknowledged() {
 	}
 	d.own = lineage.Mark{Epoch: uint64(s.File.Epoch), Revision: uint64(s.File.Revision), Point: point}
 	d.marks = d.marks.Merge(lineage.Marks{Acknowledged: d.own})
+}
+
+// reportedMarks returns the marks for witness and partner. The primary's mark then includes its canceled waits, so that
+// the mirror is not promoted without those commits. This host keeps that part only if it comes back in a response. If
+// nobody has received it, the mirror was rightly promoted, and this host saves the commits and rejoins.
+func (s *State) reportedMarks() lineage.Marks {
+	d := &s.data
+	mark := d.own
+	if mark.Epoch != uint64(s.File.Epoch) || !mark.SameBranch(d.canceled) || d.canceled.Offset <= mark.Offset {
+		return d.marks
+	}
+	mark.Point = d.canceled
+	return d.marks.Merge(lineage.Marks{Acknowledged: mark})
 }
 
 func (s *State) saveFormerMark(o *out) {

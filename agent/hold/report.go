@@ -88,7 +88,7 @@ func (s State) Report(now Instant) Report {
 		HungFor: s.hung.silence, Task: s.epoch.task.result, Health: s.health,
 		Hosts: s.File.Hosts, Mirror: s.File.Mirror, Followed: s.File.Followed, PrimaryPosition: s.epoch.primaryPosition,
 		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
-		Marks: s.data.marks, LacksMark: s.lacksMark(), KeepsCommits: s.File.Data.Keeps,
+		Marks: s.reportedMarks(), LacksMark: s.lacksMark(), KeepsCommits: s.File.Data.Keeps,
 		OnlyMarksChecked: s.onlyMarksChecked(),
 		SiteRequest:      s.site.request, SiteStandby: s.File.Site.Standby, SitePromise: max(0, s.site.promise.Sub(now)),
 	}

@@ -72,7 +72,9 @@ func TestWithheldSessionEnds(t *testing.T) {
 			return s.check(confirmsOnlyFirst, canceled)
 		}},
 		"the pair is exposed": {then: func(s *sessionTest) bool {
-			s.check(mirrorDetached)
+			for range 11 { // the mirror timeout
+				s.check(mirrorDetached)
+			}
 			s.witnessResponds(withSoleRight, nextRevision)
 			return s.decide()
 		}},

@@ -11,8 +11,11 @@ import (
 
 // waitingSQL lists the TCP clients whose commit waits for the mirror. A commit is flushed before it waits, so a flush
 // position that is read afterwards includes them all.
+//
+// It includes the clients that wait for a row's lock. When the commit that holds it is canceled, they commit at once,
+// and their own timeouts expire before a health check could see that.
 const waitingSQL = `(select string_agg(host(client_addr) || ':' || client_port, ' ') from pg_stat_get_activity(null)
-	where wait_event = 'SyncRep' and client_port > 0)`
+	where wait_event in ('SyncRep', 'transactionid', 'tuple') and client_port > 0)`
 
 // parseWaitingSessions reads the result of waitingSQL.
 func parseWaitingSessions(list string) (sessions []hold.Session) {

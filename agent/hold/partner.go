@@ -109,6 +109,9 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	s.peer.role, s.peer.promotable, s.peer.epoch = msg.Engine.Role, msg.Engine.Promotable, msg.Epoch
 	s.peer.notReady = slices.ContainsFunc(msg.Engine.Warnings, failsPromotion)
 	s.peer.damaged = slices.ContainsFunc(msg.Engine.Warnings, func(w Warning) bool { return w.Code == "standby_damaged" })
+	if msg.Engine.Role != RoleNone { // A stopped database has no warnings, but is none the better.
+		s.peer.knownLoss = findKnownLoss(msg.Engine.Warnings, RoleMirror)
+	}
 	s.peer.plans, s.peer.health = plansOf(msg), msg.Health
 	s.notePartnerDisk(msg.Health.Disk, now)
 	if msg.Engine.Following {
@@ -185,7 +188,7 @@ func (s *State) buildPartnerMessage() PartnerMessage {
 		AskLease: s.wantsLease(), ReleaseAsked: s.releaseAsked(), Engine: s.reportedEngine(),
 		ShuttingDown: s.shutdown.begun, MirrorOptional: s.sentToPartner.mirrorOptional, // as of the last Step
 		Override: s.File.Override, Incarnation: s.Incarnation, Established: s.claim.established,
-		Contested: s.mayBeCopy(), Mirror: s.File.statedMirror(), AskSiteLease: s.siteLeaseWanted(), Marks: s.data.marks,
+		Contested: s.mayBeCopy(), Mirror: s.File.statedMirror(), AskSiteLease: s.siteLeaseWanted(), Marks: s.reportedMarks(),
 		Health: s.health, Flushing: s.engine.Flushing && s.hung.failing == 0,
 	}
 }

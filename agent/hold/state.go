@@ -135,11 +135,12 @@ type peerState struct {
 	// From its last message.
 	incarnation  string
 	epoch        Epoch
-	role         Role // of its database
-	promotable   bool // its database can be promoted
-	notReady     bool // the dry run of its promotion fails
-	damaged      bool // its copy has failed its check
-	lacksWitness bool // WitnessUnreachable; only responses carry it
+	role         Role   // of its database
+	promotable   bool   // its database can be promoted
+	notReady     bool   // the dry run of its promotion fails
+	damaged      bool   // its copy has failed its check
+	knownLoss    string // as a standby, it has last reported this warning; see findKnownLoss
+	lacksWitness bool   // WitnessUnreachable; only responses carry it
 	plans        peerPlans
 	health       hosthealth.Verdict
 	flushingAt   Instant // when it last sent PartnerMessage.Flushing

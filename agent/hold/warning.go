@@ -27,8 +27,8 @@ func (s Severity) String() string {
 	}
 }
 
-// Warning is one thing that an operator should fix. No warning prevents the failover of a lost primary: only
-// [Observation.Promotable] does.
+// Warning is one thing that an operator should fix. Only [Observation.Promotable] and a known loss of rows
+// prevent the failover of a lost primary.
 type Warning struct {
 	// Code identifies the kind of problem, in snake_case. It becomes a metric label, so it is stable across releases
 	// and contains no names or numbers from the database.

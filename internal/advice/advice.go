@@ -59,6 +59,7 @@ const (
 	FixReclone      Code = "fix_reclone"       // the pair would refuse RecloneKeeper for Host
 	FixError        Code = "fix_error"         // Host reports an error
 	FixReplication  Code = "fix_replication"   // Host does not replicate, and reports no error
+	FixKnownLoss    Code = "fix_known_loss"    // a warning of Host keeps the pair from being armed
 	RemoveDuplicate Code = "remove_duplicate"  // a second machine runs under the name of Host
 	EndDrain        Code = "end_drain"         // Host is drained
 	RepairDisk      Code = "repair_disk"       // a disk of Host is slow or hung

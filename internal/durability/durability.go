@@ -17,6 +17,8 @@ type Findings struct {
 	AwaitsCheck bool
 	// Unreplicated warns that the mirror may lack rows although it has the primary's whole WAL or binlog.
 	Unreplicated string
+	// LostAsPrimary and LostAsMirror are the critical warnings that prevent arming in each role; see [PreventsArming].
+	LostAsPrimary, LostAsMirror string
 	// Unchecked is set if checks have no result, so that the absence of a warning means nothing.
 	Unchecked bool
 	// Failing is a critical warning of that kind: the checks fail, and are not merely pending.
@@ -38,6 +40,32 @@ var unreplicated = []string{
 	"replication_filter",
 	"database_not_joined", "database_not_mirrored", "database_suspended", "databases_split", "group_left_behind",
 	"group_missing", "group_unsupported", "session_suspended",
+}
+
+// lostOnPrimary and lostOnMirror list the warnings that say that acknowledged rows may not reach the mirror. They leave
+// out what a user has traded for speed, such as unlogged tables, and canceled waits, which the marks cover (rule R27).
+var (
+	lostOnPrimary = []string{
+		"subscription_not_synchronous", "duplicate_receiver", "foreign_semi_sync_replica",
+		"binlog_suspect", "binlog_filter", "binlog_format",
+		"database_not_joined", "database_not_mirrored", "database_suspended", "group_left_behind", "group_missing",
+		"group_unsupported",
+	}
+	lostOnMirror = []string{
+		"standby_damaged", "definitions_differ", "replication_filter",
+		"database_not_joined", "database_not_mirrored", "database_suspended", "databases_split", "group_left_behind",
+		"group_missing", "group_unsupported", "session_suspended",
+	}
+	// unprovedOnMirror are not critical, because they only say that the mirror is not known to have every row.
+	unprovedOnMirror = []string{"definitions_unchecked", "filter_record_failed"}
+)
+
+// PreventsArming reports whether a warning of the primary, or else of the mirror, keeps a pair from being armed.
+func PreventsArming(code string, critical, onPrimary bool) bool {
+	if onPrimary {
+		return critical && slices.Contains(lostOnPrimary, code)
+	}
+	return (critical && slices.Contains(lostOnMirror, code)) || slices.Contains(unprovedOnMirror, code)
 }
 
 var unchecked = []string{
@@ -84,10 +112,19 @@ func IsUnconfirmed(code string) bool { return slices.Contains(unconfirmed, code)
 func IsUnchecked(code string) bool { return slices.Contains(unchecked, code) }
 
 // Codes returns every code that this package knows.
-func Codes() []string { return slices.Concat(unconfirmed, unreplicated, unchecked, harmless, symptoms) }
+func Codes() []string {
+	return slices.Concat(unconfirmed, unreplicated, unchecked, harmless, symptoms, lostOnPrimary, lostOnMirror,
+		unprovedOnMirror)
+}
 
 // Add takes one warning into account.
 func (f *Findings) Add(code string, critical bool, text string) {
+	if critical && slices.Contains(lostOnPrimary, code) {
+		f.LostAsPrimary = cmp.Or(f.LostAsPrimary, text, code)
+	}
+	if critical && slices.Contains(lostOnMirror, code) {
+		f.LostAsMirror = cmp.Or(f.LostAsMirror, text, code)
+	}
 	isDryRun := strings.HasPrefix(code, "promote_") || strings.HasPrefix(code, "release_")
 	switch {
 	case IsUnchecked(code):

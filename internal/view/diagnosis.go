@@ -181,6 +181,8 @@ func describeCause(p *witnessv1.Pair, s State) string {
 		return "an operator turned automatic failover off: " + s.Note + "; also, " + exposureCause(p)
 	case c.GetProtection() == protectionPaused:
 		return "an operator turned automatic failover off: " + s.Note
+	case c.GetProtection() == protectionExposed && exposureCause(p) == describeKnownLoss(p) && describeKnownLoss(p) != "":
+		return "automatic failover is off: " + s.Note
 	case c.GetProtection() == protectionExposed:
 		return primary + " commits without a synchronous standby: " + s.Note
 	}

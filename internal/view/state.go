@@ -350,6 +350,8 @@ func exposureCause(p *witnessv1.Pair) string {
 		return p.GetMirror() + ": " + startingText
 	case !e.GetFollowing():
 		return p.GetMirror() + " is not replicating"
+	case describeKnownLoss(p) != "":
+		return describeKnownLoss(p)
 	case describeDetachment(p) != "":
 		return describeDetachment(p)
 	}

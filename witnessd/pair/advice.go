@@ -260,6 +260,8 @@ func (a *adviser) adviseMirror() {
 		a.add(advice.Fix, advice.RepairDisk, h)
 	case mirror.Current().Complaint != "" && (a.isWorking(h) || !mirror.Follows()):
 		a.add(advice.Fix, advice.FixError, h)
+	case a.w.findArmingBlocker(a.r) != "" && !a.isWorking(h):
+		a.add(advice.Fix, advice.FixKnownLoss, a.w.findArmingBlocker(a.r))
 	case a.isOlder(h):
 		a.add(advice.Wait, advice.AwaitCatchUp, h)
 	case a.r.Right != RightSole:

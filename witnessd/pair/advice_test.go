@@ -1,6 +1,7 @@
 package pair_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -326,4 +327,19 @@ func TestAdviceNamesTheErrorThatAProcedureWaitsFor(t *testing.T) {
 	l.wantAdvice(advice.Facts{Working: []string{"b"}}, "await_procedure")
 	l.sendReport("b", withReplicaFields, complaining, func(r *pair.Report) { r.Starting = true })
 	l.wantAdvice(noFacts, "await_procedure")
+}
+
+func TestKnownLoss(t *testing.T) {
+	l := formedLeader(t)
+	l.sendReport("a", func(r *pair.Report) { r.Engine.Durability.Add("binlog_filter", true, "a filter") })
+	l.wantAdvice(noFacts, "fix_known_loss a")
+
+	// The primary has not heard of the mirror's warning, so the pair is still armed.
+	l = armedLeader(t)
+	filtered := func(r *pair.Report) { r.Engine.Durability.Add("replication_filter", true, "a filter") }
+	l.sendReport("b", filtered)
+	refuses := func(p pair.Precondition) bool { return !p.OK && p.Reason == pair.ReasonLossNotExcluded }
+	if v := pair.FailoverVerdict(l.r, l.w, l.now); !slices.ContainsFunc(v.Preconditions, refuses) {
+		t.Errorf("the verdict is %+v, want a refusal with %s", v, pair.ReasonLossNotExcluded)
+	}
 }

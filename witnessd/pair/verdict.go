@@ -94,6 +94,9 @@ func (q *checklist) checkRight(r Record, w Watch) {
 				return fmt.Sprintf("%s stopped with every commit on the mirror", r.Primary)
 			case accepted:
 				return "an operator accepted the loss"
+			case r.Right == RightSole && w.findArmingBlocker(&r) != "":
+				h := w.findArmingBlocker(&r)
+				return fmt.Sprintf("pair is exposed, because a failover could lose rows: %s: %s", h, w.knownLossOf(&r, h))
 			case r.Right == RightSole:
 				return "pair is exposed: the mirror may lack acknowledged commits"
 			}
@@ -147,6 +150,7 @@ func (q *checklist) checkMirror(r Record, w Watch, now Instant) {
 		return fmt.Sprintf("%s %s", r.Mirror, promotableText(*s))
 	})
 	q.checkMark(&r, &w)
+	q.checkKnownLoss(&r, &w)
 	if p := r.Procedure; p != nil && p.Kind == KindForced && r.Right == RightSole && !w.epochReleased(r) {
 		q.require(s.Heard && !s.Report.HearsPartner, "mirror cannot reach the primary",
 			ReasonPrimaryHeard, func() string {

@@ -1,0 +1,48 @@
+package hold_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+func TestKnownLossKeepsPairExposed(t *testing.T) {
+	const critical, notice = hold.SeverityCritical, hold.SeverityNotice
+	for _, c := range []struct {
+		code               string
+		severity           hold.Severity
+		onMirror, prevents bool
+	}{
+		{"subscription_not_synchronous", critical, false, true},
+		{"binlog_filter", critical, false, true},
+		{"replication_filter", critical, true, true},
+		{"definitions_unchecked", notice, true, true},
+		{"definitions_differ", hold.SeverityWarning, true, false},
+		{"commits_not_synchronous", critical, false, false},
+		{"unlogged_tables", hold.SeverityWarning, false, false},
+		{"standby_damaged", critical, false, false}, // A damaged primary must be able to fail over.
+	} {
+		t.Run(c.code, func(t *testing.T) {
+			warn := func(a *agent, warnings ...hold.Warning) hold.Report {
+				if c.onMirror {
+					a.partnerRequests(func(m *hold.PartnerMessage) {
+						m.AskLease, m.Engine.Role, m.Engine.Warnings = false, hold.RoleMirror, warnings
+					})
+				} else {
+					a.observeEngine(func(e *hold.Observation) { e.Warnings = warnings })
+				}
+				return a.report()
+			}
+			w := hold.Warning{Code: c.code, Severity: c.severity, Text: "the cause"}
+			report := warn(leasedPrimary(t), w)
+			exposes := report.Request == hold.RequestExpose && strings.Contains(report.RequestCause, "the cause")
+			if exposes != c.prevents {
+				t.Errorf("an armed primary requests %v: %q", report.Request, report.RequestCause)
+			}
+			if got := warn(armablePrimary(t), w).Request; (got != hold.RequestArm) != c.prevents {
+				t.Errorf("an exposed primary requests %v", got)
+			}
+		})
+	}
+}

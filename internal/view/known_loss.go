@@ -1,0 +1,27 @@
+package view
+
+import (
+	"github.com/witnessd/witnessd/internal/durability"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// findKnownLoss returns the warning of the primary or the mirror that keeps the pair from being armed, or nil.
+func findKnownLoss(p *witnessv1.Pair, host string) *witnessv1.Warning {
+	for _, w := range currentWarnings([]*witnessv1.HostState{findHost(p, host)}) {
+		critical := w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL
+		if durability.PreventsArming(w.GetCode(), critical, host == p.GetPrimary()) {
+			return w
+		}
+	}
+	return nil
+}
+
+// describeKnownLoss returns why the pair is not armed although its mirror replicates, or "" if no warning is the cause.
+func describeKnownLoss(p *witnessv1.Pair) string {
+	for _, host := range []string{p.GetPrimary(), p.GetMirror()} {
+		if w := findKnownLoss(p, host); w != nil {
+			return "a failover could lose rows: " + host + ": " + w.GetText()
+		}
+	}
+	return ""
+}

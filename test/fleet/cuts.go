@@ -61,6 +61,12 @@ func (h *Host) Plug() error { return h.space.setLinkUp() }
 // CutToward drops traffic from this host to another, in that direction only.
 func (h *Host) CutToward(other *Host) error { return h.space.dropTraffic(other.space) }
 
+// StallReplication drops only what this host's database sends to another host, until resume is called.
+func (h *Host) StallReplication(to *Host) (resume func() error, err error) {
+	rule := fmt.Sprintf("to %s ipproto tcp sport %s blackhole", to.space.address, h.databasePort())
+	return func() error { return h.space.runIP("rule del " + rule) }, h.space.runIP("rule add " + rule)
+}
+
 // RestoreToward undoes CutToward.
 func (h *Host) RestoreToward(other *Host) error { return h.space.restoreTraffic(other.space) }
 

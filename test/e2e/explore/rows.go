@@ -166,6 +166,8 @@ func hostRows() []row {
 			withAllPlaces("sessions-cut=inside"),
 		newRow("isolated", "primary's host isolated for 12 s (packets silently dropped)", "isolate@primary 12s", hostLimit,
 			fenced),
+		newRow("stalled", "only replication stalls for 4 s, and clients cancel after 1 s",
+			"+timeouts stall-replication@primary 4s", exposeLimit, stays("no canceled commit succeeds before the exposure", yes)),
 		newRow("isolated-mirror", "mirror's host isolated for 10 s", "isolate@mirror 10s", exposeLimit,
 			stays(likeMirror, yes)),
 		newRow("fast", "profile fast: primary's host powered off for 10 s", "+profile=fast power-cut@primary 10s",

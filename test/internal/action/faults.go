@@ -235,6 +235,17 @@ func networkFaults() []Action {
 			},
 		},
 		{
+			Name: "stall-replication", Weight: 3, Uses: partLink, Fits: isSQL,
+			Form: "%@primary {1200ms|1700ms|4s} {|crash@primary|power-cut@primary/*}",
+			Start: func(c *Call) { // The agents stay in contact.
+				for _, standby := range without(c.Lab.Pair.AllHosts(), c.Host) {
+					resume, err := c.Host.StallReplication(standby)
+					c.Must(err)
+					c.Defer(func() { c.Must(resume()) })
+				}
+			},
+		},
+		{
 			Name: "isolate", Form: "%" + anyHost + "/*", Uses: partLink,
 			Start: tryOnHosts((*fleet.Host).CutAll), Repair: tryOnHosts((*fleet.Host).RestoreAll),
 		},

@@ -3,6 +3,7 @@ package action
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -72,6 +73,20 @@ func (r *Run) listHandovers() (list []handover) {
 func (r *Run) permitHandover(why string, h handover) check.Permit {
 	has, _ := r.findProgress(h.after.GetPrimary(), h.after.asked)
 	return check.Permit{Why: why, From: has, Until: h.after.answered, Primary: h.after.GetPrimary()}
+}
+
+// agentStartTimeout is how long an agent may take to check its database again after a fault has ended.
+const agentStartTimeout = 2 * time.Second
+
+// listAgentOutages returns when a fault has stopped or frozen an agent.
+func (r *Run) listAgentOutages() (outages []check.Permit) {
+	for _, c := range r.calls {
+		if strings.Contains(c.Name, "agent") || c.Name == "freeze" || c.Name == "restart-programs" {
+			until := cmp.Or(c.ended, time.Now()).Add(r.Scale(agentStartTimeout))
+			outages = append(outages, check.Permit{Why: c.Name, From: c.began, Until: until})
+		}
+	}
+	return outages
 }
 
 // listPermits returns the permits of the actions, and those of the pair's settings.

@@ -367,7 +367,7 @@ func (r *Run) Check(ctx context.Context) check.Result {
 		if f, failed := errors.AsType[check.Finding](context.Cause(r.Ctx)); failed {
 			h.Findings = append(h.Findings, f)
 		}
-		h.Permits, h.OldClone = permits, r.hasOldClone()
+		h.Permits, h.OldClone, h.AgentOutages = permits, r.hasOldClone(), r.listAgentOutages()
 		if r.Config.Clocks { // an event has the time of the leader's clock
 			for i := range h.Losses {
 				h.Losses[i].At = h.Losses[i].At.Add(time.Since(h.Losses[i].At).Round(time.Hour))

@@ -105,7 +105,7 @@ func TestJudge(t *testing.T) {
 	}
 	cancelOther := func(kind workload.Kind, target string, deadline int) func(*script) {
 		return func(s *script) {
-			s.Engine, s.Saves = "mariadb", []Save{{later, "a", 2}}
+			s.Engine, s.Saves, s.AgentOutages = "mariadb", []Save{{later, "a", 2}}, []Permit{{Until: later}}
 			w := s.send(kind, "", 0)
 			w.Outcome, w.End, w.Canceled, w.Target, w.Deadline = workload.Unknown, later, true, target, at(deadline)
 			s.send(workload.Append, "a", 12) // at 1400
@@ -151,7 +151,12 @@ func TestJudge(t *testing.T) {
 			s.Engine, s.Permits, s.Saves = "mariadb", []Permit{{From: at(1250), Until: later}}, []Save{{later, "a", 1}}
 			s.send(workload.DDL, "a", 12)
 		}},
-		{"canceled wait unreported", "that no event states", func(s *script) { s.send(workload.Append, "a", 12).Canceled = true }},
+		{"canceled wait unreported", "that no event states", func(s *script) {
+			s.AgentOutages, s.send(workload.Append, "a", 12).Canceled = []Permit{{Until: later}}, true
+		}},
+		{"canceled under a working agent", "commits: 1", func(s *script) {
+			s.Saves, s.send(workload.Append, "a", 12).Canceled = []Save{{later, "a", 1}}, true
+		}},
 		{"group commit canceled", "", cancelOther(workload.Append, "a", 1350)},
 		{"canceled on an unknown host", "", cancelOther(workload.Append, "", 1350)},
 		{"canceled on another host", "commits: 1", cancelOther(workload.Append, "b", 1350)},

@@ -28,6 +28,9 @@ type History struct {
 	// Reclones are the times at which the operator had replaced all standbys because of binlog_suspect.
 	Reclones []time.Time `json:"reclones,omitempty"`
 
+	// AgentOutages are the periods in which a canceled commit may be acknowledged, because an agent was not running.
+	AgentOutages []Permit `json:"agent_outages,omitempty"`
+
 	Permits []Permit     `json:"permits,omitempty"`
 	Losses  []StatedLoss `json:"losses,omitempty"`
 	Saves   []Save       `json:"saves,omitempty"`

@@ -27,7 +27,7 @@ func (j *judge) checkLoss() {
 		}
 		j.result.Lost += j.countLostCommits(op)
 		switch permit, permitted := j.permitFor(op); {
-		case !permitted && !j.mayBeCanceled(op):
+		case !permitted && !j.isInCancelWindow(op):
 			forbidden = append(forbidden, op)
 		case !permit.Unstated:
 			tail = append(tail, op)
@@ -43,8 +43,14 @@ func (j *judge) countLostCommits(lost ...workload.Op) int {
 	return len(lost) + len(tables)
 }
 
-// mayBeCanceled reports whether a client's timeout may have ended the commit's wait for the mirror. The manual says
-// that such a commit can be lost, and that it is reported. On MariaDB, a cancellation releases its group commit.
+// isInCancelWindow reports whether a commit's wait was canceled while no agent could withhold its answer. The manual says
+// that such a commit can be lost, and that it is reported.
+func (j *judge) isInCancelWindow(op workload.Op) bool {
+	return j.mayBeCanceled(op) && slices.ContainsFunc(j.AgentOutages, func(p Permit) bool { return p.covers(op) })
+}
+
+// mayBeCanceled reports whether a client's timeout may have ended the commit's wait for the mirror. On MariaDB, a
+// cancellation releases its group commit.
 func (j *judge) mayBeCanceled(op workload.Op) bool {
 	if op.Canceled || j.Engine != "mariadb" {
 		return op.Canceled

@@ -84,6 +84,7 @@ func allActions() []action {
 		{"break-glass", command, overrides, 4, breakGlass},
 		{"lower-durability", fault, earlyAck, 5, lowerDurability},
 		{"cancel-waits", fault, earlyAck, 5, cancelWaits},
+		{"subscribe", fault, earlyAck, 3, subscribe},
 
 		repairAction, outageAction,
 		{"isolate-members", fault, replicas, 8, isolateMembers},

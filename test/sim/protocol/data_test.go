@@ -87,10 +87,11 @@ func (d *database) recovered() *lineage.History {
 	return stopped.history()
 }
 
-// refusesPromotion is the engine's part of rule R27. It must never hit a copy that was not reverted.
+// refusesPromotion is the engine's part of rule R27. It must never hit a copy that was not reverted, unless a commit's
+// wait was canceled.
 func (d *database) refusesPromotion(do hold.Do) bool {
 	older := !d.primary && (d.recovered().Lacks(do.Mark) || d.recovered().Predates(do.Mark))
-	if w := d.h.w; older && !w.reverted {
+	if w := d.h.w; older && !w.reverted && !w.hasCanceled {
 		w.violate("R27: a mark refuses the promotion of %s, although no disk went back", d.h.name)
 	}
 	return older

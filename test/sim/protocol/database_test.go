@@ -100,6 +100,7 @@ func (d *database) observeState() hold.Observation {
 			e.MirrorAttached, e.MirrorFlushed = true, uint64(len(m.log))
 		}
 		e.Commits, e.Warnings = hold.CommitsAlone, d.listWarnings()
+		e.Waiting, e.CanceledWaits = d.listWaiting(), d.hasCanceledWaits()
 		switch {
 		case d.alone:
 			e.Commits = hold.CommitsUnknown

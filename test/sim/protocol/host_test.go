@@ -67,7 +67,8 @@ type host struct {
 	hang     map[hold.Op]bool // operations of these kinds hang
 	slow     float64          // how many times longer than usual operations take
 	// late reports whether a canceled or failed operation takes effect anyway; nil: never.
-	late func() bool
+	late     func() bool
+	sessions sessionFence
 	// editReport, if set, changes the report that the witness receives.
 	editReport func(*pair.Report)
 	// killedByShutdown means that the database was running when the host's last orderly shutdown ended.
@@ -194,6 +195,7 @@ func (h *host) step(ev hold.Event) {
 	}
 	var acts []hold.Action
 	h.state, acts = hold.Step(h.state, ev, h.now())
+	h.updateSessions()
 	if h.w.sites {
 		h.answered = h.state.WitnessAnswered()
 		h.checkNext(ev, acts)

@@ -18,6 +18,8 @@ import (
 type earlyAcks struct {
 	loweredUntil time.Duration // no commit waits for the mirror until then, as with synchronous_commit = local
 	canceled     int           // the last write whose wait was canceled; 0: none
+	// unfitUntil is until when it has a subscription that does not wait for the mirror.
+	unfitUntil time.Duration
 }
 
 // lossLedger is what the stated losses are compared with.
@@ -30,6 +32,7 @@ type lossLedger struct {
 	warnedAtDecision bool
 	promotion        promotionLoss
 	leaderTicks      int
+	hasCanceled      bool // a wait was canceled, so a mark may be ahead of the mirror
 }
 
 // promotionLoss is what the latest promotion has really lost.
@@ -48,7 +51,7 @@ func lowerDurability(s *schedule, r *rand.Rand) {
 
 func cancelWaits(s *schedule, r *rand.Rand) {
 	w := s.anyPair(r)
-	s.after(randomMillis(r, 100, 400), func() { w.primary().db.cancelWaits() })
+	s.after(randomMillis(r, 100, 1200), func() { w.primary().db.cancelWaits() })
 	w.loseEarlyAcks(s, r)
 }
 
@@ -63,7 +66,10 @@ func (w *world) loseEarlyAcks(s *schedule, r *rand.Rand) {
 func (d *database) cancelWaits() {
 	if d.isOpen() && !d.hung && d.done < len(d.log) {
 		d.canceled = d.log[len(d.log)-1]
-		d.ackEarly(d.log[d.done:]...)
+		d.h.w.hasCanceled = true
+		if !d.h.withholdAnswer(d.canceled) {
+			d.ackEarly(d.log[d.done:]...)
+		}
 	}
 }
 
@@ -75,13 +81,17 @@ func (d *database) ackEarly(ids ...int) {
 
 // listWarnings returns the warnings of a running primary.
 func (d *database) listWarnings() (list []hold.Warning) {
-	mirror := d.h.w.hosts[d.peer]
+	if d.h.w.now < d.unfitUntil {
+		list = append(list, hold.Warning{
+			Code: "subscription_not_synchronous", Severity: hold.SeverityCritical, Text: "a subscription does not wait",
+		})
+	}
 	if d.h.w.now < d.loweredUntil {
 		list = append(list, hold.Warning{
 			Code: "commits_not_synchronous", Severity: hold.SeverityCritical, Text: "commits do not wait",
 		})
 	}
-	if d.hasWrite(d.canceled) && mirror != nil && !mirror.db.hasWrite(d.canceled) {
+	if d.hasCanceledWaits() {
 		list = append(list, hold.Warning{Code: "canceled_waits", Severity: hold.SeverityWarning, Text: "a wait was canceled"})
 	}
 	return list

@@ -25,6 +25,12 @@
 // This does not cover sessions that lower synchronous_commit, or commits whose wait a superuser cancels. The engine
 // makes no decisions: see package engine.
 //
+// # TLS
+//
+// A server without TLS gets it from the agent (server_tls.go). Connections to a partner accept only the certificate
+// that its agent has sent (internal/instance/pins.go), and a streaming standby reconnects when that changes its
+// parameters (receiver_tls.go).
+//
 // # Layout
 //
 // This package has the operations that share the engine's locks and its current run. The packages below internal never

@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
@@ -129,7 +130,7 @@ func (f *follower) follow(ctx context.Context) error {
 	}
 	defer up.Close(ctx)
 	f.end, f.systemID = up.End, up.SystemID
-	// Recompute, because a different address of the primary may have answered.
+	// Recompute, because a different address of the primary may have answered, or its certificate may be new.
 	if f.conninfo, err = f.inst.ReceiverConninfo(ctx, f.peer.Address, f.receiver); err != nil {
 		return err
 	}
@@ -200,7 +201,8 @@ func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
-	same := rows[0].Text(0) == f.conninfo && rows[0].Text(1) == f.receiver
+	// A change of the TLS parameters needs no rejoin; see updateReceiverTLS.
+	same := instance.SameUpstream(rows[0].Text(0), f.conninfo) && rows[0].Text(1) == f.receiver
 	if why, err := f.inst.TooLow(ctx, f.actionConn.Bind(r)); err != nil {
 		return nil, err
 	} else if why != "" {

@@ -24,10 +24,34 @@ import (
 var _ engine.Prober = (*Engine)(nil)
 
 // ProbePartner makes the logins of a rejoin at the partner's server, on new connections: the one that streams and
-// clones, and the one of pg_rewind.
+// clones, and the one of pg_rewind. It also keeps the partner's pin up to date, so that a rejoin finds it ready.
 func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
-	if err := e.tryReplication(ctx, peer); err != nil || !e.cfg.Rejoin.AllowRewind {
+	unverified := e.inst.VerifyPartner(ctx, peer)
+	if err := e.tryReplication(ctx, peer); err != nil {
 		return err
+	}
+	refused := e.probeRewind(ctx, peer)
+	if unverified == nil {
+		unverified = e.updateReceiverTLS(ctx, peer)
+	}
+	if refused != nil {
+		return refused
+	}
+	if found := e.inst.CheckProtection(peer); found != nil {
+		return found
+	}
+	if unverified != nil {
+		return &warning.PartnerError{
+			Kind: warning.ReplicationUnverified,
+			Text: fmt.Sprintf("replication from %s is not verified yet: %v", peer.Host, unverified),
+		}
+	}
+	return nil
+}
+
+func (e *Engine) probeRewind(ctx context.Context, peer engine.Peer) error {
+	if !e.cfg.Rejoin.AllowRewind {
+		return nil
 	}
 	p := &e.health.rewind
 	refusal := p.latest(peer.Address, func() (bool, error) { return e.tryRewind(ctx, peer) })

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,10 +27,13 @@ func newRestartWarning(cause string) []engine.Warning {
 }
 
 // restartWarnings reports why the running server could not start again. A stalled server is then left running, because
-// it still answers reads.
+// it still answers reads. It first repairs the agent's own TLS settings, which a start depends on.
 func (e *Engine) restartWarnings(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
+	if err := e.maintainTLS(ctx, r, ask); err != nil {
+		e.log.DebugContext(ctx, "could not update the TLS settings", slog.Any("error", err)) // The partner's probe warns.
+	}
 	rows, err := ask(ctx, `select pg_is_in_recovery(), current_setting('ssl')::bool, current_setting('ssl_cert_file'),
 		current_setting('ssl_key_file')`)
 	if err != nil {

@@ -105,7 +105,7 @@ func (e *Engine) fillGate(files *owner.Files) error {
 	if err := files.Ensure(pgconf.AgentDir+"/"+pgconf.CopyNotice, nil); err != nil {
 		return err
 	}
-	if err := files.Ensure(pgconf.RestFile, []byte(e.restTextNow())); err != nil {
+	if err := files.Ensure(pgconf.RestFile, []byte(e.restTextWithTLS())); err != nil {
 		return err
 	}
 	if err := e.ensureInclude(files); err != nil {

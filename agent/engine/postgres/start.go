@@ -35,6 +35,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	if _, err := e.inst.ChooseBinDir(); err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
+	e.prepareTLSForStart(ctx)
 	if err := e.ensureGate(); err != nil {
 		return nil, err
 	}

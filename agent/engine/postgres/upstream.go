@@ -14,6 +14,10 @@ import (
 
 // connectUpstream connects to the peer's server and learns its history.
 func (e *Engine) connectUpstream(ctx context.Context, peer engine.Peer) (*sqlconn.Upstream, error) {
+	e.inst.RestorePin(ctx, peer.Address)
+	if err := e.inst.VerifyPartner(ctx, peer); err != nil {
+		return nil, err
+	}
 	conn, err := e.inst.DialPartner(ctx, peer.Address, e.cfg.Database, true)
 	if sqlconn.HasCode(err, sqlconn.CodeNoPassword) && e.cfg.ReplicationPassfile != "" && peer.Password != nil {
 		conn, err = e.inst.DialWithTheirs(ctx, peer, err)

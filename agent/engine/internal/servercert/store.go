@@ -34,15 +34,18 @@ func NewStore(dir string, user owner.User) *Store {
 	return &Store{dir: filepath.Clean(dir), user: user}
 }
 
+// Path returns the path of a file in the store.
+func (s *Store) Path(name string) string { return filepath.Join(s.dir, name) }
+
 // CertificateFile returns the path of the certificate that Ensure issues.
-func (s *Store) CertificateFile() string { return filepath.Join(s.dir, certificateName) }
+func (s *Store) CertificateFile() string { return s.Path(certificateName) }
 
 // KeyFile returns the path of that certificate's key.
-func (s *Store) KeyFile() string { return filepath.Join(s.dir, keyName) }
+func (s *Store) KeyFile() string { return s.Path(keyName) }
 
 // PinFile returns the path of the pin for a partner, which is identified by a name or an address.
 func (s *Store) PinFile(partner string) string {
-	return filepath.Join(s.dir, "partner-"+url.QueryEscape(partner)+".crt")
+	return s.Path("partner-" + url.QueryEscape(partner) + ".crt")
 }
 
 // Ensure returns the server's certificate as PEM. It issues one, for these hosts, only if the certificate or its key is
@@ -50,8 +53,8 @@ func (s *Store) PinFile(partner string) string {
 func (s *Store) Ensure(hosts ...string) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	certificate, certificateErr := s.read(s.CertificateFile())
-	key, keyErr := s.read(s.KeyFile())
+	certificate, certificateErr := s.ReadFile(s.CertificateFile())
+	key, keyErr := s.ReadFile(s.KeyFile())
 	if err := errors.Join(certificateErr, keyErr); err != nil {
 		return nil, err
 	}
@@ -83,18 +86,35 @@ func (s *Store) Pin(partner string, text []byte) error {
 }
 
 // Pinned returns what Pin has stored, or nothing if the partner has no pin.
-func (s *Store) Pinned(partner string) ([]byte, error) { return s.read(s.PinFile(partner)) }
+func (s *Store) Pinned(partner string) ([]byte, error) { return s.ReadFile(s.PinFile(partner)) }
 
 // Unpin removes a partner's pin, if it has one.
-func (s *Store) Unpin(partner string) error {
+func (s *Store) Unpin(partner string) error { return s.RemoveFile(s.PinFile(partner)) }
+
+// WriteFile writes another file of the store durably, unless it has this content already.
+func (s *Store) WriteFile(file string, content []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.write(file, content)
+}
+
+// RemoveAll deletes the directory.
+func (s *Store) RemoveAll() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return os.RemoveAll(s.dir)
+}
+
+// RemoveFile removes one of the store's files, if it exists.
+func (s *Store) RemoveFile(file string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	parent, err := owner.Open(filepath.Dir(s.dir), s.user)
 	if err != nil {
-		return fmt.Errorf("remove %s: %w", s.PinFile(partner), err)
+		return fmt.Errorf("remove %s: %w", file, err)
 	}
 	defer parent.Close()
-	return parent.Remove(s.relative(s.PinFile(partner)))
+	return parent.Remove(s.relative(file))
 }
 
 // relative returns the path of one of the store's files from the directory's parent. Access begins there, because the
@@ -103,8 +123,8 @@ func (s *Store) relative(file string) string {
 	return filepath.Join(filepath.Base(s.dir), filepath.Base(file))
 }
 
-// read returns nothing for a file that does not exist.
-func (s *Store) read(file string) ([]byte, error) {
+// ReadFile returns the content of one of the store's files, or nothing if it does not exist.
+func (s *Store) ReadFile(file string) ([]byte, error) {
 	parent, err := os.OpenRoot(filepath.Dir(s.dir))
 	var content []byte
 	if err == nil {
@@ -118,7 +138,7 @@ func (s *Store) read(file string) ([]byte, error) {
 }
 
 func (s *Store) write(file string, content []byte) error {
-	have, err := s.read(file)
+	have, err := s.ReadFile(file)
 	if err == nil && string(have) == string(content) {
 		return nil
 	}

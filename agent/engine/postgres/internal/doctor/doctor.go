@@ -35,7 +35,10 @@ type examiner struct {
 }
 
 // New returns an examiner for the instance. It changes nothing.
-func New(inst *instance.Instance) engine.Examiner { return newExaminer(inst) }
+func New(inst *instance.Instance) engine.Examiner {
+	inst.IgnorePins()
+	return newExaminer(inst)
+}
 
 func newExaminer(inst *instance.Instance) *examiner {
 	x := &examiner{Checker: &checks.Checker{Instance: inst}, compared: drift.New(inst)}

@@ -249,6 +249,10 @@ func TestLockouts(t *testing.T) {
 		{name: "TLS off", primary: wide, mirror: wide, want: "ssl is on", change: func(s, f *Description) {
 			s.Settings["ssl"], f.Settings["ssl"] = SettingValue{Now: "on"}, SettingValue{Now: "off"}
 		}},
+		{name: "TLS by the agent", primary: "hostssl all all all md5", mirror: "hostnossl all all all md5", want: "would refuse",
+			change: func(s, f *Description) {
+				s.Settings["ssl"], f.Settings["ssl"] = SettingValue{Now: "off", ByAgent: true}, SettingValue{Now: "off"}
+			}},
 		{name: "a map in use", primary: "local all all peer map=m", mirror: "local all all peer map=m", want: "pg_ident.conf",
 			change: func(s, _ *Description) { s.Maps = []userMap{{Map: "m", System: "a", User: "b"}} }},
 		{name: "an unused map", primary: wide, mirror: wide,

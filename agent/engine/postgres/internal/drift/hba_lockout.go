@@ -132,7 +132,7 @@ func findLockouts(serves, follows Description) []lockout {
 	searchConnections(nil, primary, mirror, func(connection []string, accepts, decides *authRule) {
 		switch {
 		case accepts.Method == reject, decides != nil && decides.admitsClientsOf(accepts, serves.MD5Passwords):
-		case connection[0] == "hostssl" && serves.Settings["ssl"].Now == "off":
+		case connection[0] == "hostssl" && serves.Settings["ssl"].Now == "off" && !serves.Settings["ssl"].ByAgent:
 		case connection[0] == "local" && connection[2] == follows.Place.Super: // The agent's own login.
 		case !slices.ContainsFunc(found, func(l lockout) bool { return l.blocker == origin[decides] }):
 			found = append(found, lockout{connection: slices.Clone(connection), blocker: origin[decides]})

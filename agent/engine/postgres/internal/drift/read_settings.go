@@ -40,7 +40,8 @@ func (r *reader) inFiles(ctx context.Context) (map[string]fileValue, error) {
 	for _, row := range rows {
 		name, file, wrong := row.Text(0), row.Text(2), row.Text(4)
 		// The second is about a setting that was removed from the files, and takes its default at the next start.
-		if pgconf.AgentFile(file) || strings.HasSuffix(wrong, "cannot be changed without restarting the server") {
+		isAgents := pgconf.AgentFile(file) || filepath.Base(file) == pgconf.TLSFile
+		if isAgents || strings.HasSuffix(wrong, "cannot be changed without restarting the server") {
 			continue
 		}
 		// pg_file_settings also shows a pending restart as an error.
@@ -67,11 +68,13 @@ func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error
 		return err
 	}
 	// Over a Unix socket, the column setting shows 0 for TCP options. A value of the session, role or database hides the
-	// server's.
+	// server's. So do the agent's TLS settings: its certificate is no substitute for one that clients verify.
 	rows, err := r.ask(ctx, `select lower(name), coalesce(case when name like 'tcp%' then reset_val else setting end, ''),
 		coalesce(unit, ''), coalesce(boot_val, ''), vartype, context, pending_restart,
-		source in ('client', 'session', 'user', 'database', 'database user', 'global') from pg_settings
-		where name not like '%.%' or source in ('configuration file', 'command line') or pending_restart`)
+		source in ('client', 'session', 'user', 'database', 'database user', 'global') or sourcefile like $1,
+		sourcefile like $1
+		from pg_settings where name not like '%.%' or source in ('configuration file', 'command line') or pending_restart`,
+		"%/"+pgconf.TLSFile)
 	if err != nil {
 		return err
 	}
@@ -96,7 +99,7 @@ func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error
 			continue
 		}
 		reported, set := files[name]
-		v := SettingValue{Now: row.Text(1), Unit: unit, File: reported.file}
+		v := SettingValue{Now: row.Text(1), Unit: unit, File: reported.file, ByAgent: row.Bool(8)}
 		v.Restart, v.ReadOnly = row.Text(5) == "postmaster", row.Text(5) == "internal"
 		next := canonicalValue(reported.value, kind, unit)
 		switch given := postmaster.CommandLineSetting(args, name); {

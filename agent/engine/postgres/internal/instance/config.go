@@ -53,7 +53,8 @@ type Config struct {
 	ReplicationUser string `yaml:"replication_user"`
 	// ReplicationPassfile is a libpq password file, readable for OSUser only; "" if none is needed.
 	ReplicationPassfile string `yaml:"replication_passfile"`
-	// ReplicationTLS holds libpq's settings for these connections: sslmode, sslrootcert, sslcert, sslkey.
+	// ReplicationTLS holds libpq's settings for these connections: sslmode, sslrootcert, sslcert, sslkey. An sslmode
+	// replaces the agent's own verification of the partner.
 	ReplicationTLS map[string]string `yaml:"replication_tls"`
 
 	Rejoin Rejoin `yaml:"rejoin"`

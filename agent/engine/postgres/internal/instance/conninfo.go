@@ -5,23 +5,28 @@ package instance
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/dial"
+	"github.com/witnessd/witnessd/agent/engine/internal/servercert"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/pgconfig"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/resolver"
 )
 
-// PartnerParams returns the connection parameters for the partner's instance.
+// PartnerParams returns the configured connection parameters for the partner's instance, without its pin.
 func (in *Instance) PartnerParams(address string) (map[string]string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -55,6 +60,11 @@ func (in *Instance) ToolConninfo(ctx context.Context, address, name string) (map
 		"dbname": in.Cfg.Database,
 	})
 	host := params["host"]
+	p, err := in.findPartner(address)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(params, p.libpqParams(host, clock.Now()))
 	if net.ParseIP(host) != nil {
 		return params, nil
 	}
@@ -76,12 +86,12 @@ func (in *Instance) ReceiverConninfo(ctx context.Context, address, receiver stri
 
 // ReceiverFiles returns the files that libpq may open when the WAL receiver connects, configured or by default.
 func (in *Instance) ReceiverFiles() []string {
-	tls, defaults := in.Cfg.ReplicationTLS, filepath.Join(in.User.Home, ".postgresql")
+	files, defaults := in.Cfg.ReplicationTLS, filepath.Join(in.User.Home, ".postgresql")
 	return []string{
 		cmp.Or(in.Cfg.ReplicationPassfile, filepath.Join(in.User.Home, ".pgpass")),
-		cmp.Or(tls["sslrootcert"], filepath.Join(defaults, "root.crt")),
-		cmp.Or(tls["sslcert"], filepath.Join(defaults, "postgresql.crt")),
-		cmp.Or(tls["sslkey"], filepath.Join(defaults, "postgresql.key")),
+		cmp.Or(files["sslrootcert"], filepath.Join(defaults, "root.crt")),
+		cmp.Or(files["sslcert"], filepath.Join(defaults, "postgresql.crt")),
+		cmp.Or(files["sslkey"], filepath.Join(defaults, "postgresql.key")),
 	}
 }
 
@@ -101,43 +111,123 @@ func (in *Instance) DialPartner(
 func (in *Instance) DialPartnerWith(
 	ctx context.Context, address, database string, replication bool, password string,
 ) (*pgconn.PgConn, error) {
-	cfg, err := in.partnerConfig(ctx, address, database)
+	p, err := in.findPartner(address)
 	if err != nil {
 		return nil, err
 	}
-	cfg.Password = cmp.Or(password, cfg.Password)
+	l := login{address: address, database: database, replication: replication, password: password, trust: p.trust}
+	conn, err := in.dialLogin(ctx, l)
+	isOutdated := errors.Is(err, errUnverified) || errors.Is(err, errNoBinding)
+	if !isOutdated || p.peer.Certificate == nil {
+		return conn, err
+	}
+	// The certificate may have been renewed, or the host reinstalled.
+	if unanswered := in.refreshPartner(ctx, p, true); unanswered != nil {
+		return nil, fmt.Errorf("%w; %s", err, unanswered.Error()) // Callers judge the server by the first error only.
+	}
+	if p, err = in.findPartner(address); err != nil {
+		return nil, err
+	}
+	l.trust = p.trust
+	return in.dialLogin(ctx, l)
+}
+
+// login describes one connection to a partner.
+type login struct {
+	address, database string
+	replication       bool
+	password          string // "" for the password file's
+	trust             trust
+	inClear           bool // for the test of pg_hba.conf only
+}
+
+var (
+	errUnverified = errors.New("the server could not be verified")
+	errNoBinding  = errors.New("the server does not ask for SCRAM with channel binding")
+)
+
+func (in *Instance) dialLogin(ctx context.Context, l login) (*pgconn.PgConn, error) {
+	var sslmode string
+	switch {
+	case l.inClear:
+		sslmode = "disable"
+	case l.trust.isPinned():
+		sslmode = "require"
+	}
+	cfg, err := in.partnerConfig(ctx, l.address, l.database, sslmode)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Password = cmp.Or(l.password, cfg.Password)
 	cfg.LookupFunc, cfg.DialFunc = resolver.SkipLookup, dial.Context
 	cfg.RuntimeParams = sqlconn.PortableSessionSettings()
 	cfg.RuntimeParams["application_name"] = sqlconn.AgentName
-	if replication {
+	if l.replication {
 		cfg.RuntimeParams["replication"] = "true"
+	}
+	explain := func(err error) error { return err }
+	if l.trust.isPinned() {
+		explain = requirePin(cfg, l.trust)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the partner's instance at %s as %s: %w",
-			address, in.Cfg.ReplicationUser, err)
+			l.address, in.Cfg.ReplicationUser, explain(err))
 	}
 	return conn, nil
+}
+
+// requirePin makes a connection accept only the pinned server. The returned function adds errUnverified or errNoBinding
+// to the connection's error, if that is the cause.
+func requirePin(cfg *pgconn.Config, t trust) (explain func(error) error) {
+	var isVerified atomic.Bool
+	cfg.TLSConfig.InsecureSkipVerify, cfg.TLSConfig.VerifyPeerCertificate = true, nil
+	cfg.TLSConfig.VerifyConnection = func(s tls.ConnectionState) error {
+		if len(s.PeerCertificates) == 0 || !s.PeerCertificates[0].Equal(t.chain[0]) {
+			return servercert.ErrMismatch
+		}
+		isVerified.Store(true)
+		return nil
+	}
+	if t.basis == basisBinding {
+		cfg.ChannelBinding = "require"
+	}
+	return func(err error) error {
+		_, isRefusal := errors.AsType[*pgconn.PgError](err)
+		switch {
+		case sqlconn.Unreachable(err), !sqlconn.LoginRefused(err):
+			return err
+		case !isVerified.Load():
+			return fmt.Errorf("%w: %w", errUnverified, err)
+		case t.basis == basisBinding && !isRefusal && sqlconn.ServerAnswered(err):
+			return fmt.Errorf("%w: %w", errNoBinding, err)
+		}
+		return err
+	}
 }
 
 // ClientCertificate returns the certificate with which this host logs in at the partner, or nil. Like a connection, it
 // does not wait for a hung disk.
 func (in *Instance) ClientCertificate(ctx context.Context, address string) *x509.Certificate {
-	cfg, err := in.partnerConfig(ctx, address, in.Cfg.Database)
+	cfg, err := in.partnerConfig(ctx, address, in.Cfg.Database, "")
 	if err != nil {
 		return nil
 	}
 	return pgconfig.ClientCertificate(cfg)
 }
 
-func (in *Instance) partnerConfig(ctx context.Context, address, database string) (*pgconn.Config, error) {
+// partnerConfig returns the settings of a connection. sslmode, unless it is "", replaces the configured verification.
+func (in *Instance) partnerConfig(ctx context.Context, address, database, sslmode string) (*pgconn.Config, error) {
 	params, err := in.PartnerParams(address)
 	if err != nil {
 		return nil, err
 	}
 	params["dbname"] = database
+	if sslmode != "" {
+		params["sslmode"], params["sslrootcert"] = sslmode, ""
+	}
 	var cfg *pgconn.Config
 	if database == in.Cfg.Database {
 		cfg, err = in.configs.Parse(ctx, sqlconn.DSN(params))

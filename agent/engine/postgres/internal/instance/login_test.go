@@ -21,7 +21,7 @@ func TestHungPasswordFileDelaysNoConnection(t *testing.T) {
 	in.Cfg.Database, in.Cfg.ReplicationUser, in.Cfg.ReplicationPassfile = "postgres", "u", file
 	want := func(password string) {
 		t.Helper()
-		cfg, err := in.partnerConfig(t.Context(), "db1:5432", "postgres")
+		cfg, err := in.partnerConfig(t.Context(), "db1:5432", "postgres", "")
 		if err != nil || cfg.Password != password {
 			t.Errorf("got %+v, %v; want the password %q", cfg, err, password)
 		}

@@ -49,6 +49,7 @@ func (j *job) installData() error {
 		func() error { return writeFile(to+pgconf.RestFile, []byte(pgconf.RestText()), 0o600) },
 		func() error { return move(to+disabledSignal, to+pgconf.StandbySignal) },
 		func() error { return move(j.workPath(extensionsFile), j.DataDir+"."+extensionsFile) },
+		j.moveCertificates,
 		func() error { return move(j.stagingDir(), j.DataDir) },
 	)
 }

@@ -23,7 +23,7 @@ func (j *job) revert(ctx context.Context) error {
 		return err
 	}
 	return j.old.User.Do(func() error {
-		return runAll(j.uninstallData, j.removeNewCluster, j.restoreConfig, j.restoreData,
+		return runAll(j.uninstallData, j.removeNewCluster, j.restoreConfig, j.restoreData, j.restoreCertificates,
 			func() error { return removeAll(j.DataDir+hostfiles.OwnFilesSuffix, j.DataDir+"."+extensionsFile) },
 			func() error { return removeAll(j.DataDir + j.Suffix()) })
 	})

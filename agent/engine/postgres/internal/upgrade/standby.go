@@ -55,6 +55,9 @@ func (j *job) checkClone(ctx context.Context) error {
 
 // checkUpgradedPrimary verifies that the peer is the pair's primary and runs the new version.
 func checkUpgradedPrimary(ctx context.Context, in *instance.Instance, peer engine.Peer, version int) error {
+	if err := in.VerifyPartner(ctx, peer); err != nil {
+		return err
+	}
 	conn, err := in.DialPartner(ctx, peer.Address, in.Cfg.Database, true)
 	if sqlconn.HasCode(err, sqlconn.CodeNoPassword) && in.Cfg.ReplicationPassfile != "" && peer.Password != nil {
 		conn, err = in.DialWithTheirs(ctx, peer, err)

@@ -1,0 +1,37 @@
+//go:build linux
+
+package upgrade
+
+import (
+	"context"
+	"errors"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/internal/agentfile"
+)
+
+var _ engine.CertificateProvider = (*Engine)(nil)
+
+// ServerCertificate implements [engine.CertificateProvider].
+func (e *Engine) ServerCertificate(ctx context.Context) ([]byte, error) {
+	provider, ok := e.server().(engine.CertificateProvider)
+	if !ok {
+		return nil, errors.New("its server provides no certificate")
+	}
+	return provider.ServerCertificate(ctx)
+}
+
+// moveCertificates gives the new version the agent's certificate and pins, so that it has TLS from its first start.
+func (j *job) moveCertificates() error { return moveCertificates(j.old.Cfg.DataDir, j.DataDir) }
+
+// restoreCertificates undoes moveCertificates.
+func (j *job) restoreCertificates() error { return moveCertificates(j.DataDir, j.old.Cfg.DataDir) }
+
+func moveCertificates(fromDataDir, toDataDir string) error {
+	from, to := fromDataDir+agentfile.TLS, toDataDir+agentfile.TLS
+	if !fsutil.Exists(from) || fsutil.Exists(to) {
+		return nil
+	}
+	return move(from, to)
+}

@@ -16,6 +16,9 @@ func findKnownLoss(warnings []Warning, role Role) string {
 	return ""
 }
 
+// losesRows reports whether this primary knows that acknowledged rows may reach no standby.
+func (s *State) losesRows() bool { return findKnownLoss(s.engine.Warnings, RolePrimary) != "" }
+
 // explainKnownLoss returns why a failover could lose acknowledged rows although commits wait for the mirror, or "". The
 // pair is exposed meanwhile (rule R8), because the record outlasts a leader and a host, and a warning does not.
 func (s *State) explainKnownLoss() string {

@@ -5,7 +5,7 @@ import "fmt"
 // A primary exposes its pair while either host knows that acknowledged rows may not reach the mirror (rule R8). This
 // file explains such an exposure, and covers a mirror whose warning the primary has not received.
 
-// knownLossOf returns the last critical warning of the primary or the mirror that prevents arming, or "".
+// knownLossOf returns the last critical warning of the primary or a standby that prevents arming, or "".
 func (w *Watch) knownLossOf(r *Record, h HostID) string {
 	findings := &w.lastKnown(*r, h).Report.Engine.Durability
 	if h == r.Primary {

@@ -123,6 +123,11 @@ func (q *checklist) checkSiteFailover(r Record, w *Watch, now Instant) {
 		return fmt.Sprintf("%s has %s since it restarted", h,
 			either(rep.OnlyMarksChecked, "not caught up", "caught up"))
 	})
+	if text := w.knownLossOf(&r, h); text != "" {
+		q.require(false, "standby knows of no loss", ReasonLossNotExcluded, func() string {
+			return fmt.Sprintf("%s may lack rows of any age: %s", h, text)
+		})
+	}
 	q.requireLoss(rep.SitePromise <= 0, "site lease has expired", ReasonPromiseOutstanding, func() string {
 		return fmt.Sprintf("the site lease that %s granted lasts another %v", h, round(rep.SitePromise))
 	})
@@ -144,6 +149,8 @@ func siteArmedText(r Record, w *Watch, now Instant) string {
 	case !p.Serves():
 		return fmt.Sprintf("%s had no site standby when it last served, so neither its writes nor the loss are bounded",
 			r.Primary)
+	case w.knownLossOf(&r, r.Primary) != "":
+		return fmt.Sprintf("a site failover could lose rows of any age: %s: %s", r.Primary, w.knownLossOf(&r, r.Primary))
 	case !p.Current().StopsIfFrozen:
 		return fmt.Sprintf("no watchdog would stop %s if its agent froze; see the agent's log there", r.Primary)
 	}

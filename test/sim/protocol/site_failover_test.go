@@ -383,6 +383,16 @@ func TestSiteArming(t *testing.T) {
 			askToArm(t, w)
 			w.wantSiteFailover(t)
 		}},
+		{"rows may reach no standby", func(t *testing.T, w *world) {
+			w.mustSubmit(t, w.protectionRequest(pair.Protection{SiteLimit: siteLimit}))
+			isSiteArmed := func() bool { return w.record.SiteStandby != "" }
+			w.waitFor(t, 3*siteLimit, "site-armed", isSiteArmed)
+			w.hosts["a"].db.unfitUntil = w.now + 3*siteLimit
+			if w.run(2 * siteLimit); isSiteArmed() {
+				t.Error("the pair is still site-armed")
+			}
+			w.waitFor(t, 3*siteLimit, "site-armed again", isSiteArmed)
+		}},
 		{"an older answer arrives", func(t *testing.T, w *world) {
 			w.hosts["a"].step(askToArm(t, w))
 			w.wantSiteFailover(t)

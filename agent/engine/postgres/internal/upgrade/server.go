@@ -20,6 +20,7 @@ import (
 type Server interface {
 	engine.Engine
 	engine.CatalogReader
+	engine.CertificateProvider
 	engine.Comparer
 	engine.DirLister
 	engine.Driller

@@ -101,13 +101,13 @@ func (c *Checker) follow(ctx context.Context, of subject, applies bool, mirror s
 	c.job.Start(ctx, c.tasks.Until(nil), func(ctx context.Context) { c.look(ctx, of, mirror) })
 }
 
-// Confirm is called when a handover has finished its preparations, which can take minutes. It repeats a check that is
-// no longer recent, and fails unless that passes again.
-func (c *Checker) Confirm(ctx context.Context, mirror string) error {
+// Confirm is called after each part of a handover that can take long. If a switchover's check is no longer recent, it
+// repeats the check, and fails unless that passes again.
+func (c *Checker) Confirm(ctx context.Context, peer engine.Peer) error {
 	c.mu.Lock()
 	of, recent := c.subject, c.o.Clock().Sub(c.ended) < maxResultAge
 	c.mu.Unlock()
-	if of.Check == "" || recent || c.look(ctx, of, mirror) {
+	if !peer.Switchover || of.Check == "" || recent || c.look(ctx, of, peer.Address) {
 		return nil
 	}
 	return errors.New("the switchover was aborted, because it might discard unlogged rows or logical slots")

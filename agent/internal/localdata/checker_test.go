@@ -113,11 +113,12 @@ func TestSlowHandoverLooksAgain(t *testing.T) {
 	withBench(t, func(b *bench) {
 		b.updateAfter(0, hold.LocalDataOrder{Check: "p1"})
 		b.filled = true
-		if err := b.Confirm(b.t.Context(), "db2:5432"); err != nil {
+		peer := engine.Peer{Switchover: true}
+		if err := b.Confirm(b.t.Context(), peer); err != nil {
 			b.t.Errorf("a recent check was repeated: %v", err)
 		}
 		b.now = b.now.Add(maxResultAge)
-		if b.Confirm(b.t.Context(), "db2:5432") == nil || b.Result().IsEmpty() {
+		if b.Confirm(b.t.Context(), peer) == nil || b.Result().IsEmpty() {
 			b.t.Errorf("the rows of the meantime were missed: %+v", b.Result())
 		}
 		b.wantEvents(true, false)

@@ -100,13 +100,15 @@ func (r *Router) handOver(ctx context.Context, op handover) (everything bool, er
 		}
 	}
 	op.peer.BeforeStop = func(ctx context.Context) error {
-		if op.peer.Switchover {
-			if err := r.localData.Confirm(ctx, op.peer.Address); err != nil {
-				return err
-			}
+		if err := r.localData.Confirm(ctx, op.peer); err != nil {
+			return err
 		}
 		r.stage.Store(int32(holding))
 		if err := r.drainClients(ctx, op); err != nil {
+			return err
+		}
+		// A drain may have waited for a transaction that has filled an unlogged table.
+		if err := r.localData.Confirm(ctx, op.peer); err != nil {
 			return err
 		}
 		if err := stops(); err != nil {

@@ -241,7 +241,7 @@ func TestRulesThatComeLate(t *testing.T) {
 		w.set(func() { w.pairs[0].Revision++ }) // as above
 		time.Sleep(2 * time.Second)
 		h.kernel.wantAdmitted(t, "refused", "all, without rules")
-		if level, note := h.fenceLevel(); level != string(fence.LevelEngine) || note == "" {
+		if level, note := h.fenceLevel(); level != string(fence.LevelWatchdog) || note == "" {
 			t.Errorf("claims level %s (%s) without rules", level, note)
 		}
 		h.kernel.set(func() { h.kernel.refuses = nil })
@@ -253,7 +253,7 @@ func TestRulesThatComeLate(t *testing.T) {
 		h.kernel.set(func() { h.kernel.refuses = fence.ErrPartnerHere })
 		partner.Store(netip.MustParseAddr("192.0.2.99"))
 		time.Sleep(time.Minute) // until the next lookup
-		if level, _ := h.fenceLevel(); level != string(fence.LevelEngine) {
+		if level, _ := h.fenceLevel(); level != string(fence.LevelWatchdog) {
 			t.Errorf("claims level %s although the partner's new address was refused", level)
 		}
 		w.set(func() {
@@ -373,7 +373,7 @@ func TestLevels(t *testing.T) {
 		want    fence.Level
 	}{
 		"the kernel fences":   {nil, fence.LevelKernel},
-		"the partner is here": {fence.ErrPartnerHere, fence.LevelEngine},
+		"the partner is here": {fence.ErrPartnerHere, fence.LevelWatchdog},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 1, func(t *testing.T, w *world) {

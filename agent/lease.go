@@ -35,6 +35,7 @@ func (i *instance) renewLease(ctx context.Context, r hold.Renew) error {
 // that expires before the lease, only makes the next agent process more conservative.
 func (i *instance) writeMark(ctx context.Context, r hold.Renew) error {
 	err := i.mark.Write(r)
+	i.fences.SetMarkError(err)
 	if err == nil {
 		i.marked, i.unmarked = hold.Mark(r), false
 		return nil
@@ -52,9 +53,23 @@ func (i *instance) writeMark(ctx context.Context, r hold.Renew) error {
 	return nil
 }
 
-// mayArm enforces rule R8 for the kernel fence and the virtual IPs: from the moment arming is requested, access
-// must expire by itself, even if this process hangs.
-func (i *instance) mayArm() bool { return i.routes.AreAddressesBounded() && i.fences.IsBounded() }
+// retryMark saves a lease that could not be saved before. A lease without expiry has no renewal that would.
+func (i *instance) retryMark(ctx context.Context, now hold.Instant) error {
+	if !i.unmarked {
+		return nil
+	}
+	until, endless, ok := i.state.ServeUntil(now)
+	if !ok {
+		return nil
+	}
+	return i.writeMark(ctx, hold.Renew{Epoch: i.state.File.Epoch, Until: until, Endless: endless})
+}
+
+// mayArm enforces rule R8 for the fences and the virtual IPs: from the moment arming is requested, access must expire
+// by itself, even if this process hangs.
+func (i *instance) mayArm() bool {
+	return i.routes.AreAddressesBounded() && i.fences.IsBounded(&i.state)
+}
 
 // stopNow fences by every available means, fastest first. It is the callback of [fence.Fence], and runs on its
 // goroutines when the lease expires or fenceInstance calls Shut.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -144,6 +145,7 @@ func TestCapabilitiesAreReported(t *testing.T) {
 	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.newFencedHost("db1")
+		h.customize = func(_ *config.Config, o *Options) { o.StartGuard = nil }
 		h.start()
 		defer h.stop()
 		time.Sleep(2 * time.Second)

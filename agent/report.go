@@ -42,7 +42,7 @@ func (a *Agent) buildReport(i *instance, now hold.Instant) link.PairReport {
 	level, note := i.fences.Level(s)
 	r := link.PairReport{
 		Member: a.describeMember(i), FenceLevel: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
-		StopsIfFrozen: i.fences.CheckWatchdog(s) == "", Shared: i.upkeep.Settings(), Program: a.programs.State(),
+		StopsIfFrozen: i.fences.CheckWatchdog(s) == nil, Shared: i.upkeep.Settings(), Program: a.programs.State(),
 		Delays: a.readDelays(i, now), Starting: i.isStarting(), Risks: i.health.Risks(),
 		SettingsCheck: i.upkeep.SettingsCheck(),
 	}

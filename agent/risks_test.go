@@ -1,29 +1,23 @@
 package agent
 
 import (
-	"context"
 	"errors"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/fence"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // riskDelay is how long a finding must last, as the manual states it.
 const riskDelay = 8 * time.Second
 
-// formatRisks lists the risks of a report, without the notice that every host without a fake kernel has.
+// formatRisks lists the risks of a report.
 func formatRisks(r *witnessv1.PairReport) string {
 	var list []string
 	for _, w := range r.GetRisks().GetWarnings() {
-		if w.GetCode() != "fence_level_chosen" {
-			list = append(list, w.GetCode()+" "+w.GetSeverity().String())
-		}
+		list = append(list, w.GetCode()+" "+w.GetSeverity().String())
 	}
 	return strings.Join(list, ", ")
 }
@@ -41,33 +35,6 @@ func (w *world) wantNoRiskSoFar() {
 	if r := w.nodes[0].lastReport(func(r *witnessv1.PairReport) bool { return formatRisks(r) != "" }); r != nil {
 		w.t.Errorf("%s has reported %v", r.GetMember().GetHost(), r.GetRisks())
 	}
-}
-
-func TestFenceFallbackIsARisk(t *testing.T) {
-	t.Parallel()
-	inBubble(t, 1, func(t *testing.T, w *world) {
-		primary, h := startPrimary(t, w), w.fencedMirror()
-		defer primary.stop()
-		var permitted atomic.Bool
-		h.customize = func(_ *config.Config, o *Options) {
-			o.Kernel = func(ctx context.Context, o fence.KernelOptions) (kernelFence, error) {
-				if !permitted.Load() {
-					return nil, errors.New("operation not permitted")
-				}
-				return h.kernel.open(ctx, o)
-			}
-		}
-		h.start()
-		defer h.stop()
-		time.Sleep(2 * time.Second)
-		h.wantRisks("without the kernel", "fence_fallback SEVERITY_CRITICAL")
-		if e := h.lastReport().GetEngine(); strings.Contains(e.String(), "fence") {
-			t.Errorf("got %v; a witness refuses planned operations for a warning there", e)
-		}
-		permitted.Store(true)
-		time.Sleep(11 * time.Second)
-		h.wantRisks("with the kernel", "")
-	})
 }
 
 func TestBrokenLinkIsARisk(t *testing.T) {

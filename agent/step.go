@@ -19,6 +19,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 		i.health.RecordObservation(e.Engine)
 		i.upkeep.RecordObservation(e.Engine)
 		e.Engine.AnswersWithheld = i.fences.Answers() == hold.AnswersWithheld
+		e.Engine.Unfenced = i.fences.IsInsufficient(&i.state)
 		ev = e
 	case hold.ObservationFailed:
 		i.health.RecordFailure(e.Err)
@@ -46,6 +47,9 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	}
 	if observed {
 		i.fences.CoverNewAddresses(ctx, &i.state)
+		if err := i.retryMark(ctx, now); err != nil {
+			return fmt.Errorf("%w: %w", ErrUnsafe, err)
+		}
 	}
 	i.fences.UpdateReaders(&i.state)
 	return nil
@@ -136,6 +140,7 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 	if a.fences.RetryKernel(ctx, a.allFences, now) {
 		a.heartbeat.sendNow = true
 	}
+	a.fences.UpdateGuard(a.allFences, now)
 	for _, i := range a.instances {
 		s, st := &i.state, hold.Status{}
 		i.fences.RetryRules(ctx, s, now)
@@ -172,8 +177,7 @@ func (a *Agent) collectHealthInput(i *instance, st hold.Status, now hold.Instant
 		PartnerServes: partner.Serving && now.Sub(partner.At) <= s.File.Timing.Lease, Fence: i.fences.Warnings(s),
 	}
 	if st.Managed && !i.operations.IsSilent(now) {
-		in.Findings = slices.Concat(i.fences.FindRisks(s, st), health.CheckLinks(s, st, a.findContact, now),
-			i.routes.FindRisks(s, st), i.unresolved)
+		in.Findings = slices.Concat(health.CheckLinks(s, st, a.findContact, now), i.routes.FindRisks(s, st), i.unresolved)
 	}
 	return in
 }

@@ -425,7 +425,7 @@ func (h *testHost) start() {
 	}
 	options := Options{
 		Clock: h.w.clock, Dial: h.w.dial, Listen: h.w.listen, Logger: logger,
-		Engines: map[string]engine.Engine{"main": h.db}, Kernel: h.kernel.open,
+		Engines: map[string]engine.Engine{"main": h.db}, Kernel: h.kernel.open, StartGuard: startEchoGuard,
 		Lookup: func(context.Context, string) ([]netip.Addr, error) { return []netip.Addr{partnerAddr}, nil },
 	}
 	if h.customize != nil {

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"strings"
+
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/internal/engines"
 	"github.com/witnessd/witnessd/internal/textfile"
@@ -9,13 +11,16 @@ import (
 // Allowed values of enum keys.
 func logLevels() []string   { return []string{"debug", "info", "warn", "error"} }
 func logFormats() []string  { return []string{"text", "json"} }
-func fenceLevels() []string { return []string{FenceAuto, FenceKernel, FenceGate, FenceEngine} }
+func fenceLevels() []string { return []string{FenceAuto, FenceKernel, FenceGate, FenceWatchdog} }
 
 // normalizeEnums converts enum values to their canonical spelling, such as INFO to info.
 func (c *Config) normalizeEnums() {
 	c.Log.Level = textfile.MatchWord(c.Log.Level, logLevels()...)
 	c.Log.Format = textfile.MatchWord(c.Log.Format, logFormats()...)
 	c.Fence.Level = textfile.MatchWord(c.Fence.Level, fenceLevels()...)
+	if strings.EqualFold(c.Fence.Level, formerFenceLevel) {
+		c.Fence.Level = FenceWatchdog
+	}
 	for _, h := range c.Hooks {
 		for n, on := range h.On {
 			h.On[n] = hook.Name(textfile.MatchWord(string(on), string(hook.Primary), string(hook.Mirror), string(hook.Fenced),

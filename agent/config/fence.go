@@ -13,7 +13,7 @@ import (
 
 // Fence configures how clients are cut off when the write lease expires.
 type Fence struct {
-	// Level is the strongest level to use: auto, kernel, gate or engine. With kernel, the agent refuses to start
+	// Level is the strongest level to use: auto, kernel, gate or watchdog. With kernel, the agent refuses to start
 	// without kernel support. With auto, it uses and reports the strongest level that works.
 	Level string `yaml:"level"`
 	// Table is the nftables table of this agent.
@@ -28,11 +28,15 @@ type Fence struct {
 
 // Values of Fence.Level.
 const (
-	FenceAuto   = "auto"
-	FenceKernel = "kernel"
-	FenceGate   = "gate"
-	FenceEngine = "engine"
+	FenceAuto     = "auto"
+	FenceKernel   = "kernel"
+	FenceGate     = "gate"
+	FenceWatchdog = "watchdog"
 )
+
+// formerFenceLevel is what the container of release 0.5.0 writes to run without the kernel fence. It loads as
+// FenceWatchdog.
+const formerFenceLevel = "engine"
 
 // checker records a validation message if ok is false.
 type checker func(ok bool, format string, args ...any)

@@ -17,12 +17,15 @@ import (
 //
 // It retries until the databases are fenced or an agent takes over.
 func AtEnd(ctx context.Context, c config.Config, o Options) error {
-	h := newHost(c, o)
-	ended := make([]error, len(c.Instances))
+	return newHost(c, o).fenceAllOnExpiry(ctx, atEndProbeTimeout)
+}
+
+func (h host) fenceAllOnExpiry(ctx context.Context, probe time.Duration) error {
+	ended := make([]error, len(h.config.Instances))
 	var all sync.WaitGroup
-	for n, i := range c.Instances {
+	for n, i := range h.config.Instances {
 		// Concurrently, so that one hung database does not keep the others open.
-		all.Go(func() { ended[n] = h.newWatch(i, atEndProbeTimeout, h.store.InUse).fenceOnExpiry(ctx) })
+		all.Go(func() { ended[n] = h.newWatch(i, probe).fenceOnExpiry(ctx) })
 	}
 	all.Wait()
 	return errors.Join(ended...)
@@ -46,9 +49,12 @@ func (w *watch) fenceOnExpiry(ctx context.Context) error {
 		}
 		wait := atEndPollInterval
 		if w.clock() >= due {
-			err := w.fenceDatabase(ctx)
+			err := w.fenceDatabase(ctx, w.fenceDeadline)
 			if err == nil {
 				return nil
+			}
+			if errors.Is(err, errRenewed) {
+				continue
 			}
 			w.log.ErrorContext(ctx, "fencing failed; retrying", "error", err)
 			wait = retryDelay

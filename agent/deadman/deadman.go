@@ -1,12 +1,14 @@
-// Package deadman fences a dead agent's databases when their write leases expire. It runs either once, after a
-// supervisor has seen the agent exit ([AtEnd]), or continuously as a watchdog process ([Guard]).
+// Package deadman fences the databases of a dead or frozen agent when their write leases expire. It runs either once,
+// after a supervisor has seen the agent exit ([AtEnd]), or as a watchdog process ([Guard]) that the agent keeps running
+// ([Keeper]).
 //
-// It makes no decisions, and only follows the mark file, which holds the lease expiry. A later mark proves that
-// an agent's loop is running; that agent is then watched in the same way.
+// It makes no decisions, and only follows the mark file, which holds the lease expiry. A later mark proves that a new
+// agent's loop is running, which has a watchdog of its own.
 package deadman
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -57,15 +59,13 @@ type watch struct {
 	log      *slog.Logger
 	began    hold.Instant
 	probe    time.Duration // health check timeout
-	alive    func() bool   // whether an agent runs
 	first    hold.Mark     // the dead agent's last mark
 	hasFirst bool
 }
 
-func (h host) newWatch(i config.Instance, probe time.Duration, alive func() bool) *watch {
+func (h host) newWatch(i config.Instance, probe time.Duration) *watch {
 	return &watch{
-		host: h, instance: i, engine: h.Engines[i.Name], clock: h.Clock, log: h.Logger.With("instance", i.Name),
-		began: h.Clock(), probe: probe, alive: alive,
+		host: h, instance: i, clock: h.Clock, log: h.Logger.With("instance", i.Name), began: h.Clock(), probe: probe,
 	}
 }
 
@@ -87,26 +87,29 @@ func (w *watch) fenceDeadline() (at hold.Instant, owed bool) {
 	switch {
 	case m.Epoch != file.Epoch:
 		// There is no mark: the agent has no lease, or its directory is full. Keep waiting while an agent runs.
-		if w.alive() {
+		if w.host.store.InUse() {
 			return w.clock().Add(file.Longest), true
 		}
 		return w.began.Add(file.Longest), true
 	case m.Endless:
 		return 0, false
-	case m.Until > w.first.Until && w.alive():
+	case m.Until > w.first.Until && w.host.store.InUse():
 		return 0, false
 	}
 	return m.Until, true
 }
 
+// deadlineFunc returns when an instance must be fenced, if it must.
+type deadlineFunc func() (at hold.Instant, owed bool)
+
+var errRenewed = errors.New("the lease was renewed")
+
 // fenceDatabase fences unless the database is down or a mirror. It does so even if an agent runs: the mark shows
-// no lease, and an agent writes a later mark before it uses a new lease.
-func (w *watch) fenceDatabase(ctx context.Context) error {
-	if w.engine == nil {
-		var err error
-		if w.engine, err = w.host.config.Open(w.instance, w.host.Logger); err != nil {
-			return err
-		}
+// no lease, and an agent writes a later mark before it uses a new lease. If that happens during the health check,
+// it returns errRenewed.
+func (w *watch) fenceDatabase(ctx context.Context, deadline deadlineFunc) error {
+	if err := w.open(); err != nil {
+		return err
 	}
 	looking, cancel := context.WithTimeout(ctx, w.probe)
 	st, err := w.engine.Observe(looking)
@@ -114,10 +117,29 @@ func (w *watch) fenceDatabase(ctx context.Context) error {
 	if err == nil && (!st.Running || st.Role == engine.RoleMirror) {
 		return nil
 	}
+	if due, owed := deadline(); !owed || w.clock() < due {
+		return errRenewed
+	}
 	if err := w.engine.Fence(ctx); err != nil {
 		return err
 	}
-	w.log.WarnContext(ctx, "fenced the database: the agent is dead and its write lease has expired")
+	w.log.WarnContext(ctx, "fenced the database: its write lease has expired")
+	return nil
+}
+
+// open connects to the database unless it is connected.
+func (w *watch) open() error {
+	if w.engine == nil {
+		w.engine = w.host.Engines[w.instance.Name]
+	}
+	if w.engine != nil {
+		return nil
+	}
+	opened, err := w.host.config.Open(w.instance, w.host.Logger)
+	if err != nil {
+		return err
+	}
+	w.engine = opened
 	return nil
 }
 
@@ -125,5 +147,6 @@ func (w *watch) fenceDatabase(ctx context.Context) error {
 func (w *watch) close() {
 	if w.engine != nil {
 		_ = w.engine.Close() // nothing can be done about an error
+		w.engine = nil
 	}
 }

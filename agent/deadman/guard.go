@@ -1,94 +1,97 @@
 package deadman
 
 import (
+	"bufio"
 	"context"
-	"log/slog"
-	"path/filepath"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 const (
-	// guardPollInterval is how often the marks are read, and so how late an expiry is noticed.
-	guardPollInterval = 50 * time.Millisecond
+	// guardPollInterval is how often the marks are read. It bounds how late a shortened lease or a resume is noticed.
+	guardPollInterval = 100 * time.Millisecond
 	// guardProbeTimeout bounds a health check, leaving the rest of the lease's safety margin for fencing. An
 	// unresponsive database is fenced.
 	guardProbeTimeout = 100 * time.Millisecond
 	// guardFenceDelay lets the agent's own fence act first. The safety margin covers it: both use the same clock.
 	guardFenceDelay = 20 * time.Millisecond
-	// guardRecheckInterval is how often a fenced database is checked again.
+	// guardRecheckInterval is how often the database of a frozen agent is checked again. A promotion that the agent has
+	// begun may still complete.
 	guardRecheckInterval = time.Second
-	// guardIdleTimeout is how long the process outlives its agent, which may have been uninstalled.
-	guardIdleTimeout = time.Minute
-	// guardRestartInterval is how often the agent checks that the process is running.
-	guardRestartInterval = 2 * time.Second
+	// agentFenceTimeout is the time in which a running agent fences by itself. After that it may start the database
+	// again without a new lease, and the watchdog process must leave that server alone. With pingInterval, it must be
+	// below guardRecheckInterval.
+	agentFenceTimeout = 400 * time.Millisecond
 )
 
-// Guard is the watchdog process for hosts without a kernel fence or a supervisor's exit hook (Windows). It fences
-// a database whose lease expires because the agent was killed or is frozen. It returns if another Guard is
-// running, or after a minute without an agent.
-func Guard(ctx context.Context, c config.Config, o Options) error {
-	h := newHost(c, o)
-	lock, err := safefile.Lock(guardLock(c))
+// ReadConfig reads the configuration that a [Keeper] sends first.
+func ReadConfig(input *bufio.Reader) (config.Config, error) {
+	line, err := input.ReadString('\n')
+	if err == nil {
+		line, err = strconv.Unquote(strings.TrimSpace(line))
+	}
 	if err != nil {
-		h.Logger.InfoContext(ctx, "another watchdog process is already running", "reason", err)
-		return nil
+		return config.Config{}, fmt.Errorf("read the configuration from the agent, which starts this command: %w", err)
 	}
-	defer lock.Close()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	// Only one goroutine probes the agent's lock: two would mistake each other for an agent.
-	var alive atomic.Bool
-	alive.Store(true)
-	var all sync.WaitGroup
-	for _, i := range c.Instances {
-		if !i.Watched() {
-			all.Go(func() { h.newWatch(i, guardProbeTimeout, alive.Load).fenceOnEveryExpiry(ctx) })
-		}
-	}
-	last := h.Clock()
-	for h.Clock().Sub(last) < guardIdleTimeout {
-		there := h.store.InUse()
-		if alive.Store(there); there {
-			last = h.Clock()
-		}
-		if clock.Sleep(ctx, guardPollInterval) != nil {
-			break // canceled
-		}
-	}
-	cancel()
-	all.Wait()
-	return nil
+	return config.Parse([]byte(line))
 }
 
-func guardLock(c config.Config) string { return filepath.Join(c.StateDir, agentfile.GuardLock) }
-
-// fenceOnEveryExpiry fences the instance whenever its lease has expired.
-func (w *watch) fenceOnEveryExpiry(ctx context.Context) {
-	own := w.engine == nil
-	for {
-		w.hasFirst = false
-		if w.alive() {
-			w.began = w.clock() // without a mark, the longest lease counts from the agent's exit
+// Guard is the watchdog process of one agent process. While input is open, it fences a database whose lease expires
+// because the agent is frozen. When input ends, the agent has exited, and Guard continues as [AtEnd]. So it outlives
+// the agent by about one lease, and the next agent starts its own, from its own release and configuration.
+func Guard(ctx context.Context, c config.Config, o Options, input *bufio.Reader, output io.Writer) error {
+	c.Instances = slices.DeleteFunc(slices.Clone(c.Instances), config.Instance.Watched)
+	h := newHost(c, o)
+	var lastPing atomic.Int64 // the hold.Instant at which the agent has sent it
+	var watches sync.WaitGroup
+	watching, stopWatching := context.WithCancel(ctx)
+	// Not before the first ping, which shows whether an expired mark is one that the agent has outlived.
+	startWatching := sync.OnceFunc(func() {
+		for _, i := range c.Instances {
+			watches.Go(func() { h.newWatch(i, guardProbeTimeout).fenceWhenFrozen(watching, &lastPing) })
 		}
+	})
+	for {
+		var sent int64
+		if _, err := fmt.Fscanln(input, &sent); err != nil {
+			break
+		}
+		lastPing.Store(sent)
+		startWatching()
+		_, _ = fmt.Fprintln(output, sent) // fails only if the agent has exited
+	}
+	stopWatching()
+	watches.Wait()
+	return h.fenceAllOnExpiry(ctx, guardProbeTimeout)
+}
+
+// fenceWhenFrozen fences whenever a lease expires that the agent has not outlived. It reads only the mark file, and so
+// does not depend on the disk of the state directory.
+func (w *watch) fenceWhenFrozen(ctx context.Context, lastPing *atomic.Int64) {
+	deadline := func() (at hold.Instant, owed bool) {
+		m := w.host.store.Mark(w.instance.Name).Load()
+		leased := m.Epoch > 0 && !m.Endless
+		outlived := hold.Instant(lastPing.Load()) > m.Until.Add(agentFenceTimeout)
+		return m.Until.Add(guardFenceDelay), leased && !outlived
+	}
+	for {
 		wait := guardPollInterval
-		// A mark that is being renewed never expires, so an expired mark means a dead or frozen agent.
-		if due, owed := w.fenceDeadline(); owed && w.clock() >= due.Add(guardFenceDelay) {
-			wait = guardRecheckInterval // the mark stays expired until an agent renews it
-			if err := w.fenceDatabase(ctx); err != nil && ctx.Err() == nil {
-				w.log.ErrorContext(ctx, "fencing failed; retrying", "error", err)
-				wait = retryDelay
-			}
-			if own {
-				w.close() // the agent drives the database, not this process
-				w.engine = nil
-			}
+		due, owed := deadline()
+		if left := due.Sub(w.clock()); owed && left > 0 {
+			wait = min(wait, left)
+		} else if owed {
+			wait = w.fenceOnce(ctx, deadline)
 		}
 		if clock.Sleep(ctx, wait) != nil {
 			return
@@ -96,19 +99,17 @@ func (w *watch) fenceOnEveryExpiry(ctx context.Context) {
 	}
 }
 
-// KeepGuard calls start whenever no watchdog process is running. That process outlives the agent. guarded holds
-// the result of the latest check.
-func KeepGuard(ctx context.Context, c config.Config, start func() error, guarded *atomic.Bool, log *slog.Logger) {
-	for ctx.Err() == nil {
-		there := safefile.IsLocked(guardLock(c))
-		guarded.Store(there)
-		if !there {
-			if err := start(); err != nil {
-				log.ErrorContext(ctx, "no watchdog process: a killed or frozen agent does not fence", "error", err)
-			}
-		}
-		if clock.Sleep(ctx, guardRestartInterval) != nil {
-			return
-		}
+// fenceOnce returns the time until the next check.
+func (w *watch) fenceOnce(ctx context.Context, deadline deadlineFunc) time.Duration {
+	defer w.close() // the agent drives the database, not this process
+	// The agent's exit must not interrupt the health check, whose failure counts as a hung database.
+	switch err := w.fenceDatabase(context.WithoutCancel(ctx), deadline); {
+	case err == nil:
+		return guardRecheckInterval
+	case errors.Is(err, errRenewed):
+		return 0
+	default:
+		w.log.ErrorContext(ctx, "fencing failed; retrying", "error", err)
+		return retryDelay
 	}
 }

@@ -1,83 +1,140 @@
 package deadman
 
 import (
+	"bufio"
 	"context"
-	"log/slog"
-	"os"
-	"sync/atomic"
+	"fmt"
+	"io"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/state"
 )
 
+const testLease = 2700 * time.Millisecond
+
+// guardedAgent plays the agent of a primary, with a real Guard.
+type guardedAgent struct {
+	t     *testing.T
+	store state.Store
+	began time.Time
+	pipe  *io.PipeWriter
+}
+
+func (a *guardedAgent) now() hold.Instant { return hold.Instant(time.Hour).Add(time.Since(a.began)) }
+
+func (a *guardedAgent) renew(endless bool) {
+	if err := a.store.Mark("db").Write(hold.Renew{Epoch: 3, Until: a.now().Add(testLease), Endless: endless}); err != nil {
+		a.t.Fatal(err)
+	}
+}
+
+// run pings for the given time, and renews the lease as often if renews is set.
+func (a *guardedAgent) run(d time.Duration, renews bool) {
+	for end := time.Now().Add(d); ; time.Sleep(pingInterval) {
+		if renews {
+			a.renew(false)
+		}
+		_, _ = fmt.Fprintln(a.pipe, int64(a.now()))
+		if !time.Now().Before(end) {
+			return
+		}
+	}
+}
+
+func (a *guardedAgent) exit() { _ = a.pipe.Close() }
+
+// slowEngine calls a function during each health check.
+type slowEngine struct {
+	*countingEngine
+	during func()
+}
+
+func (e slowEngine) Observe(ctx context.Context) (engine.State, error) {
+	e.during()
+	return e.countingEngine.Observe(ctx)
+}
+
 func TestGuard(t *testing.T) {
-	const lease = 2700 * time.Millisecond
-	file := hold.File{Pair: "p", Name: "payroll", Epoch: 3, Primary: "a", Mirror: "b", Longest: 3 * time.Second}
+	const s, never = time.Second, -1
+	freeze := func(a *guardedAgent) { a.run(10*s, true); time.Sleep(4 * s) }
+	kill := func(a *guardedAgent) { a.run(10*s, true); a.exit() }
 	for name, c := range map[string]struct {
-		eng     countingEngine
-		renewed time.Duration // how long the mark is renewed, every 500 ms
-		endless bool
-		unmark  bool          // the agent then clears the mark, as it does after fencing
-		lock    time.Duration // how long the agent holds its lock; forever if frozen
-		want    time.Duration // -1: never
+		eng         countingEngine
+		renewsInRun bool // a lease arrives during the health check
+		agent       func(*guardedAgent)
+		want        time.Duration // when the first fence is due
+		count       int           // how many there are in all, if that matters
 	}{
-		"frozen": {renewed: 10 * time.Second, lock: time.Hour, want: 10*time.Second + lease},
-		"killed": {renewed: 10 * time.Second, lock: 10 * time.Second, want: 10*time.Second + lease},
-		"killed, and hangs": {eng: countingEngine{hangs: true}, renewed: time.Second, lock: time.Second,
-			want: time.Second + lease + guardProbeTimeout},
-		"killed while standalone": {renewed: time.Second, endless: true, lock: time.Second, want: -1},
-		"frozen on a " +
-			"mirror": {eng: countingEngine{role: engine.RoleMirror}, renewed: time.Second, lock: time.Hour, want: -1},
-		"fenced by its agent": {renewed: time.Second, unmark: true, lock: time.Hour, want: -1},
-		"fenced, and its " +
-			"agent exited": {renewed: time.Second, unmark: true, lock: 5 * time.Second, want: 5*time.Second + 3*time.Second},
+		"frozen":             {agent: freeze, want: 10*s + testLease},
+		"frozen, and hangs":  {eng: countingEngine{hangs: true}, agent: freeze, want: 10*s + testLease + guardProbeTimeout},
+		"frozen, and fails":  {eng: countingEngine{fails: 2}, agent: freeze, want: 10*s + testLease + 2*retryDelay},
+		"frozen on a mirror": {eng: countingEngine{role: engine.RoleMirror}, agent: freeze, want: never},
+		"killed":             {agent: kill, want: 10*s + testLease, count: 1},
+		"frozen before the lease expires without a renewal": {
+			agent: func(a *guardedAgent) { a.run(0, true); a.run(2500*time.Millisecond, false); time.Sleep(s) }, want: testLease,
+		},
+		"frozen and killed while standalone": {
+			agent: func(a *guardedAgent) { a.run(s, true); a.renew(true); time.Sleep(time.Minute) }, want: never,
+		},
+		"restarted within the lease": {want: never, agent: func(a *guardedAgent) {
+			kill(a)
+			time.Sleep(2 * s)
+			a.renew(false)
+		}},
+		"the agent runs on without a lease, and may start the database": {want: testLease, count: 1, agent: func(a *guardedAgent) {
+			a.run(0, true)
+			a.run(time.Minute, false)
+			a.renew(true)
+		}},
+		"the mark had expired before the agent started": {want: never, agent: func(a *guardedAgent) {
+			a.renew(false)
+			time.Sleep(time.Minute)
+			a.run(time.Minute, false)
+			a.renew(true)
+		}},
+		"renewed during the health check": {renewsInRun: true, agent: freeze, want: never},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tt, dir := c, t.TempDir()
+			dir := t.TempDir()
 			synctest.Test(t, func(t *testing.T) {
-				began := time.Now()
-				eng := tt.eng
-				eng.role = max(eng.role, engine.RolePrimary)
-				c, m := oneInstance(dir)
-				now := func() hold.Instant { return hold.Instant(time.Hour).Add(time.Since(began)) }
-				if err := m.Epoch("db").Save(file); err != nil {
+				cfg, store := oneInstance(dir)
+				file := hold.File{Pair: "p", Name: "payroll", Epoch: 3, Primary: "a", Mirror: "b", Longest: 3 * s}
+				if err := store.Epoch("db").Save(file); err != nil {
 					t.Fatal(err)
 				}
-				lock, err := m.Lock()
+				lock, err := store.Lock()
 				if err != nil {
 					t.Fatal(err)
 				}
-				time.AfterFunc(tt.lock, func() { _ = lock.Close() })
-				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-				defer cancel()
-				done := make(chan error, 1)
+				defer lock.Close()
+				input, pipe := io.Pipe()
+				a := &guardedAgent{t: t, store: store, began: time.Now(), pipe: pipe}
+				counted := c.eng
+				counted.role = max(counted.role, engine.RolePrimary)
+				var eng engine.Engine = &counted
+				if c.renewsInRun {
+					eng = slowEngine{&counted, func() { a.renew(true) }}
+				}
+				done := make(chan error)
 				go func() {
-					done <- Guard(ctx, c, Options{Clock: now, Engines: map[string]engine.Engine{"db": &eng}})
+					o := Options{Clock: a.now, Engines: map[string]engine.Engine{"db": eng}}
+					done <- Guard(t.Context(), cfg, o, bufio.NewReader(input), io.Discard)
 				}()
-				mark := m.Mark("db")
-				for at := time.Duration(0); at <= tt.renewed; at += 500 * time.Millisecond {
-					if err := mark.Write(hold.Renew{Epoch: 3, Until: now().Add(lease), Endless: tt.endless}); err != nil {
-						t.Fatal(err)
-					}
-					time.Sleep(500*time.Millisecond - time.Since(began) + at)
+				c.agent(a)
+				a.exit()
+				exited := time.Now()
+				if err := <-done; err != nil || time.Since(exited) > file.Longest {
+					t.Errorf("returned %v, %v after its agent", err, time.Since(exited))
 				}
-				if tt.unmark {
-					if err := mark.Clear(); err != nil {
-						t.Fatal(err)
-					}
+				if c.count > 0 && len(counted.fenced) != c.count {
+					t.Errorf("fenced %d times, want %d", len(counted.fenced), c.count)
 				}
-				if err := <-done; err != nil {
-					t.Error(err)
-				}
-				checkGuard(t, began, eng.fenced, tt.want) // only after Guard has returned, because it keeps fencing
-				if took := time.Since(began); tt.lock < time.Hour && took > tt.lock+guardIdleTimeout+2*time.Second {
-					t.Errorf("ran without an agent for %v", took-tt.lock)
-				}
+				checkGuard(t, a.began, counted.fenced, c.want)
 			})
 		})
 	}
@@ -91,38 +148,28 @@ func checkGuard(t *testing.T, began time.Time, fenced []time.Time, want time.Dur
 	case want >= 0 && len(fenced) == 0:
 		t.Errorf("not fenced, want after %v", want)
 	case want >= 0:
-		if late := fenced[0].Sub(began) - want; late < 0 || late > 2*guardPollInterval+guardFenceDelay {
+		if late := fenced[0].Sub(began) - want; late < 0 || late > guardFenceDelay {
 			t.Errorf("fenced %v after the lease expired", late)
 		}
 	}
 }
 
-// TestOneGuard: a second one leaves the first alone.
-func TestOneGuard(t *testing.T) {
-	c := config.Config{Host: "a", StateDir: t.TempDir(), RunDir: t.TempDir()}
-	lock, err := safefile.Lock(guardLock(c))
-	if err != nil {
-		t.Fatal(err)
+func TestGuardGetsTheConfigurationOfItsAgent(t *testing.T) {
+	text := "host: a\nwitness: {endpoints: [w1]}\nlink: {advertise: \"a:7412\"}\ninstances:\n" +
+		"  - {name: db, engine: demo, demo: {data_dir: '" + t.TempDir() + "', listen: \"a:1\"}}\n"
+	var sent strings.Builder
+	pings := make(chan struct{})
+	close(pings)
+	new(Keeper).sendPings(Process{Config: []byte(text), Input: nopCloser{&sent}}, pings)
+	c, err := ReadConfig(bufio.NewReader(strings.NewReader(sent.String())))
+	if err != nil || c.Host != "a" || len(c.Instances) != 1 {
+		t.Errorf("got %+v, %v", c, err)
 	}
-	defer lock.Close()
-	if err := Guard(t.Context(), c, Options{}); err != nil {
-		t.Error(err)
-	}
-	guarded := func() bool {
-		var there atomic.Bool
-		ctx, cancel := context.WithCancel(t.Context())
-		start := func() error { cancel(); return nil }
-		time.AfterFunc(guardRestartInterval/2, cancel)
-		KeepGuard(ctx, c, start, &there, slog.New(slog.DiscardHandler))
-		return there.Load()
-	}
-	if !guarded() {
-		t.Error("the running watchdog process is not detected")
-	}
-	if err := os.Remove(guardLock(c)); err != nil {
-		t.Fatal(err)
-	}
-	if guarded() {
-		t.Error("a watchdog process is detected although none runs")
+	if _, err := ReadConfig(bufio.NewReader(strings.NewReader(""))); err == nil {
+		t.Error("no error without an agent")
 	}
 }
+
+type nopCloser struct{ io.Writer }
+
+func (nopCloser) Close() error { return nil }

@@ -201,13 +201,14 @@ func checkKernel(ctx context.Context, c config.Fence) Finding {
 	defer cancel()
 	err := fence.TryKernel(ctx, c.Table)
 	switch {
-	case err == nil && (c.Level == config.FenceGate || c.Level == config.FenceEngine):
+	case err == nil && (c.Level == config.FenceGate || c.Level == config.FenceWatchdog):
 		return f.withWarning(f.Detail+", but fence.level is "+c.Level, "set fence.level to auto")
 	case err != nil && c.Level == config.FenceKernel:
 		return f.withError(err, "the agent cannot start: fix this error, or set fence.level to auto")
 	case err != nil:
 		return f.withWarning(engine.OneLine(err.Error()),
-			"without it, only a gate or a watchdog fences the database if the agent is killed or frozen")
+			"without it, a watchdog stops the database if the agent is killed or frozen, but a host that was paused as a "+
+				"whole can answer clients for a moment")
 	}
 	return f
 }

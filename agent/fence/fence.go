@@ -1,14 +1,14 @@
 // Package fence cuts clients off when the write lease expires (docs/reference/fencing.md). The agent sets a
 // deadline; if it passes without a renewal, the fence stops service regardless of the rest of the agent.
 //
-// [Fence] is the level "engine": a goroutine with its own timer stops the database. It does not depend on the
+// [Fence] acts at every level: a goroutine with its own timer stops the database. It does not depend on the
 // agent's loop or disk, but fails if the agent is killed or frozen. [Kernel] works even then. The gate and the
-// watchdog are separate packages.
+// watchdog process are separate packages.
 //
 // The kernel's rules exempt the partner's address, so that replication outlasts the lease. A program on the new
 // primary's host could therefore reach a fenced old primary, so that host blocks its own programs and forwarded
-// traffic from the partner's database. Only the agent and the database's OS user may connect. The rules cover one
-// port in one network namespace, so that they block no other service.
+// traffic from the partner's database. Only the agent may connect. The rules cover one port in one network
+// namespace, so that they block no other service.
 //
 // The kernel accepts a request to open a port only within 100 ms of its preparation, so an agent that was suspended
 // in between cannot apply an expired lease. The lease's safety margin covers that time. A port that is open without
@@ -38,16 +38,17 @@ type Level string
 const (
 	// LevelGate means that clients can connect only through the agent's gate, which closes when the agent dies.
 	LevelGate Level = "gate"
-	// LevelWatchdog means that a watchdog kills a hung agent, and then the database.
+	// LevelWatchdog means that a process other than the agent stops the database.
 	LevelWatchdog Level = "watchdog"
-	// LevelEngine stops the database process from within the agent's process.
-	LevelEngine Level = "engine"
+	// LevelNone means that the fences have failed, and only the agent itself would stop the database. A pair is not
+	// armed while its primary has this level.
+	LevelNone Level = "none"
 )
 
 // ErrEnded means that there is no valid write lease.
 var ErrEnded = errors.New("there is no valid write lease")
 
-// Fence stops service when the lease expires. It implements the level "engine".
+// Fence stops service when the lease expires.
 type Fence struct {
 	ctx    context.Context           // of the process; its cancellation must not prevent stopping the database
 	clock  func() hold.Instant       // reads the boot-time clock

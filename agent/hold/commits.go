@@ -113,6 +113,9 @@ func (s *State) chooseRequest(now Instant) Request {
 	case s.explainKnownLoss() != "" && s.isServing(now):
 		s.epoch.requestWhy = s.explainKnownLoss()
 		return RequestExpose
+	case s.engine.Unfenced && s.isServing(now):
+		s.epoch.requestWhy = s.Self + " has no sufficient fence"
+		return RequestExpose
 	case s.epoch.right == RightSole && s.armSent >= s.File.Revision && s.epoch.request == RequestArm && !s.mirrorLost():
 		return RequestArm // sent, not answered yet
 	case s.epoch.right == RightSole:
@@ -145,7 +148,8 @@ func (s *State) mayArm(now Instant) bool {
 	wanted := s.automatic && s.epoch.order == OrderNone && s.mirrorLeaves(now) == "" && !s.isOverridden()
 	synchronized := s.epoch.proof.synced && !s.mirrorLost() && s.engine.Refused == ""
 	leased := s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
-	return wanted && synchronized && leased && s.isServing(now) && s.explainKnownLoss() == ""
+	safe := s.explainKnownLoss() == "" && !s.engine.Unfenced
+	return wanted && synchronized && leased && safe && s.isServing(now)
 }
 
 // wantHeld reports whether commits should wait for the mirror.

@@ -214,6 +214,8 @@ type Observation struct {
 	CanceledWaits bool
 	// AnswersWithheld is set while the agent withholds the database's answers to clients (rule R30).
 	AnswersWithheld bool
+	// Unfenced is set while the host's fences would not keep it from accepting writes beside a new primary.
+	Unfenced bool
 	// Refused is set if the running database rejects the agent's login. It gives the reason and a remedy. Fields
 	// that need a login are then unknown.
 	Refused string

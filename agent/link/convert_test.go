@@ -136,6 +136,7 @@ func onlyHere(field string) bool {
 		field == "Engine.UpgradePending" ||
 		field == "Engine.Flushing" ||
 		field == "Engine.MirrorReceiving" || field == "Engine.MirrorBacklog" || field == "Engine.AnswersWithheld" ||
+		field == "Engine.Unfenced" ||
 		strings.HasPrefix(field, "Engine.Confirmed.") || field == "Engine.UsedTimeline" || // which are in Marks
 		field == "Calm" || field == "Engine.Refused" // which is in the warning, too
 }

@@ -60,13 +60,11 @@ sick:
 
 fence:
   # How clients are cut off when the write lease expires. auto uses the strongest level that works on this host.
-  #   kernel  nftables closes the database port, even if the agent is dead or frozen
-  #   gate    clients reach the database only through the agent's TCP proxy (see gate.exclusive)
-  #   engine  the agent process stops the database
-  # A host can also report the level watchdog, which is not a value of this key: it comes from systemd's WatchdogSec or
-  # from watchdog_device.
+  #   kernel    nftables closes the database port, even if the whole host is frozen
+  #   gate      clients reach the database only through the agent's TCP proxy (see gate.exclusive)
+  #   watchdog  another process stops the database if the agent is dead or frozen; it runs at every level
   # With kernel, the agent refuses to start without kernel support. `witness-agent doctor` tests it.
-  level: auto # auto, kernel, gate, engine
+  level: auto # auto, kernel, gate, watchdog
   # The agent's nftables table. Nothing else may modify it, so two agents on one host need different tables.
   table: witness_agent
   # Let clients through the kernel fence to read from a replicating mirror or replica (hot standby).

@@ -65,7 +65,7 @@ func (f *Fleet) agentConfig(h *Host, name string) (string, error) {
 		fmt.Fprintf(&b, "fence: {level: %s, table: witness_agent}\n", h.FenceLevel)
 	} else {
 		// All hosts share the machine's own address, and must not touch the table of a real agent on it.
-		fmt.Fprintf(&b, "fence: {level: engine, table: fleet_%d}\n", os.Getpid())
+		fmt.Fprintf(&b, "fence: {level: watchdog, table: fleet_%d}\n", os.Getpid())
 	}
 	fmt.Fprintf(&b, "instances:\n  - name: db\n%s", h.engine.configSection())
 	if h.Gate != "" {

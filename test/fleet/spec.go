@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/place"
-	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
@@ -159,12 +158,6 @@ func hasMemberInEverySite(p *witnessv1.Pair) bool {
 	return len(sites) == 2
 }
 
-// allowsSiteFailover reports whether site failover is on, with a lease that is long enough for the packaged watchdog.
-func allowsSiteFailover(q *witnessv1.Policy) bool {
-	return q.GetSiteFailover().AsDuration() > 0 &&
-		unitWatchdog <= timing.MaxWatchdogTimeout(q.GetLease().AsDuration(), q.GetGuard().AsDuration())
-}
-
 // CheckHealth returns nil if all replicas replicate, and the pair is ready for every failover that its policy allows.
 func CheckHealth(p *witnessv1.Pair) error {
 	for _, r := range p.GetReplicas() {
@@ -178,7 +171,7 @@ func CheckHealth(p *witnessv1.Pair) error {
 	case p.GetPause() != nil: // a paused pair is never armed
 	case !Armed(p):
 		return fmt.Errorf("the pair is not armed: right %v, %s", p.GetRight(), p.GetFailoverBlocked().GetDetail())
-	case !p.GetSiteFailoverReady() && allowsSiteFailover(p.GetPolicy()) && !hasMemberInEverySite(p):
+	case !p.GetSiteFailoverReady() && p.GetPolicy().GetSiteFailover().AsDuration() > 0 && !hasMemberInEverySite(p):
 		return fmt.Errorf("the pair is not ready for a site failover: %v", p.GetSiteFailoverBlocked())
 	}
 	return nil

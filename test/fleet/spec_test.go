@@ -12,18 +12,15 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 func TestHealthWithoutSiteFailover(t *testing.T) {
-	for _, profile := range timing.Profiles() {
-		err := CheckHealth(&witnessv1.Pair{Right: witnessv1.Right_RIGHT_LEASED, FailoverReady: true, Policy: &witnessv1.Policy{
-			SiteFailover: durationpb.New(time.Minute), Lease: durationpb.New(profile.Lease), Guard: durationpb.New(profile.Guard),
-		}})
-		if tooShort := profile.Name == "lan" || profile.Name == "fast"; tooShort != (err == nil) {
-			t.Errorf("profile %s: got %v; only a lease that is too short excuses a missing site failover", profile.Name, err)
-		}
+	p := &witnessv1.Pair{
+		Right: witnessv1.Right_RIGHT_LEASED, FailoverReady: true, Policy: &witnessv1.Policy{SiteFailover: durationpb.New(time.Minute)},
+	}
+	if CheckHealth(p) == nil {
+		t.Error("a pair is healthy without the site failover that its policy asks for")
 	}
 }
 

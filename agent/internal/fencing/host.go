@@ -30,8 +30,7 @@ type Options struct {
 	NewAlarm   func() clock.Alarm[hold.Instant]
 	Log        *slog.Logger
 	OpenKernel func(ctx context.Context, o fence.KernelOptions) (Kernel, error)
-	// StartGuard starts a watchdog process on a host without a stronger fence. May be nil.
-	StartGuard func() error
+	StartGuard deadman.StartFunc // nil: there is no watchdog process
 	// OnRetryEnded is called from the background when RetryKernel has a result to handle.
 	OnRetryEnded func()
 }
@@ -45,10 +44,11 @@ type Host struct {
 	kernel    atomic.Pointer[Kernel] // nil if unavailable
 	kernelErr error                  // why kernel is nil
 	retry     kernelRetry
-	users     map[string]uint32 // the databases' user IDs, by instance
 
-	guarded atomic.Bool // the watchdog process was running at the last check
-	atEnd   bool        // the systemd unit fences when the agent is dead and its lease has expired
+	guard     *deadman.Keeper    // nil: there is no watchdog process
+	stopGuard context.CancelFunc // nil until StartGuard
+	markErr   error              // why the watchdog process cannot follow a lease
+	atEnd     bool               // the supervisor fences when the agent is dead and its lease has expired
 }
 
 // atEndVariable is set by a unit that runs `witness-agent fence at-end` after the agent exits.
@@ -67,10 +67,6 @@ func (h *Host) OpenKernel(ctx context.Context) error {
 	if !h.wantsKernel() {
 		h.kernelErr = errors.New("the configuration chose a weaker level (fence.level)")
 		return nil
-	}
-	h.users = map[string]uint32{} // looked up once: a slow directory service must not block the loop
-	for _, c := range h.o.Config.Instances {
-		h.users[c.Name] = c.UserID()
 	}
 	// The rules exempt the partner by its address, and a saved one may now belong to another machine, or to this one.
 	// The first call registers the names.
@@ -153,7 +149,7 @@ func (h *Host) loadServices() ([]fence.StartService, error) {
 // kernelService describes an instance to the kernel fence. Unresolved names are omitted until a later call. Replicas
 // get no exemption, which would admit every program on their hosts: they stream only while clients are admitted.
 func (h *Host) kernelService(c config.Instance, barred *barredHosts) fence.Service {
-	s := fence.Service{Name: c.Name, User: h.users[c.Name]}
+	s := fence.Service{Name: c.Name}
 	host, port := resolver.SplitHostPort(c.Listen())
 	s.Port = port
 	s.Addresses = parseListenHosts(append(c.Spec().ListenHosts, host))
@@ -174,17 +170,13 @@ func (h *Host) resolvePeer(p hold.Peer) ([]netip.Addr, uint16) {
 	return h.o.Names.Addresses(link, service), port
 }
 
-// StartGuard keeps the watchdog process running until ctx is canceled, if the host needs one.
-func (h *Host) StartGuard(ctx context.Context) {
-	if start := h.o.StartGuard; start != nil {
-		h.running.Go(func() { deadman.KeepGuard(ctx, h.o.Config, start, &h.guarded, h.o.Log) })
+// Wait returns when the background work has ended, after its context was canceled and the loop has exited.
+func (h *Host) Wait() {
+	if h.stopGuard != nil {
+		h.stopGuard()
 	}
+	h.running.Wait()
 }
-
-func (h *Host) hasGuard() bool { return h.o.StartGuard != nil && h.guarded.Load() }
-
-// Wait returns when the background work has ended, after its context was canceled.
-func (h *Host) Wait() { h.running.Wait() }
 
 // Stats returns the counters for the metrics.
 func (h *Host) Stats() fence.KernelStats {

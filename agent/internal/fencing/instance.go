@@ -7,6 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/state"
 )
@@ -37,7 +38,8 @@ type Instance struct {
 	extender *leaseExtender
 	withhold withholding
 
-	wantsExclusiveGate bool // cached, because every loop iteration needs it
+	markErr            error // of the latest attempt to save the lease expiry
+	wantsExclusiveGate bool  // cached, because every loop iteration needs it
 }
 
 // NewInstance continues with what the previous agent process has left. file is zero without a pair.
@@ -107,9 +109,16 @@ func (f *Instance) UpdateReaders(s *hold.State) {
 	f.kernel.openForReads(s, f.host.o.Clock(), f.host.o.Config.Fence.MirrorReads)
 }
 
-// IsBounded reports whether the port would close by itself if this process hung.
-func (f *Instance) IsBounded() bool {
-	return !f.kernel.on.Load() || f.kernel.fence.Bounded(f.kernel.name)
+// IsBounded reports whether clients would be cut off at the end of a lease even if this process hung.
+func (f *Instance) IsBounded(s *hold.State) bool {
+	if f.kernel.on.Load() && !f.kernel.fence.Bounded(f.kernel.name) {
+		return false
+	}
+	level, _ := f.Level(s)
+	if level == fence.LevelWatchdog {
+		return f.host.supervisorFences(s) || f.host.guardStatus().Running
+	}
+	return level != fence.LevelNone
 }
 
 // Shut closes the port and stops the database, both at once.

@@ -7,11 +7,6 @@ const (
 
 // Risks. The witness, its screens and its alert rules know these codes.
 var (
-	FenceFallback = risk.declare("fence_fallback", critical,
-		"the fence is at level engine, although `fence.level` asks for more").
-		vary("on a replica", warning)
-	FenceLevelChosen = risk.declare("fence_level_chosen", notice,
-		"`fence.level` is `engine`")
 	AgentUnreachable = risk.declare("agent_unreachable", critical,
 		"the partner is up, but its agent has not answered this one for a lease and 8 s").
 		vary("if either host is a replica", warning)
@@ -46,6 +41,9 @@ var (
 	RestartPending = agent.declare("restart_pending", warning,
 		"a changed setting, or an updated binary or library, needs a restart").
 		vary("after an update", notice)
+	FenceMissing = agent.declare("fence_missing", warning|notReady,
+		"the host has no kernel fence, and its watchdog process does not work, so the pair is not armed").
+		vary("on a standby", warning)
 	StateDirUnwritable = agent.declare("state_dir_unwritable", critical|notReady|noSwitchover,
 		"the epoch file could not be saved")
 	StateDirHung = agent.declare("state_dir_hung", critical|notReady|noSwitchover|noRestart,

@@ -142,10 +142,9 @@ func (t *trial) startPooled(*action.Call) {
 // because an agent without CAP_NET_ADMIN could not see a leftover table that blocks its ports.
 func (t *trial) changeUnit(c *action.Call) {
 	h, began := c.Host, time.Now()
-	if h.WithoutNetAdmin = strings.Contains(c.Arg, "unprivileged"); strings.Contains(c.Arg, "at-end") {
-		h.Supervision.AtEnd = fleet.AtEnd()
-	} else if c.Arg == "watchdog" {
-		h.Supervision.Watchdog = 2 * time.Second
+	h.WithoutNetAdmin = strings.Contains(c.Arg, "unprivileged")
+	if c.Arg != "unprivileged" { // With only one of the two, the agent would rely on its watchdog process.
+		h.Supervision = fleet.Supervision{Watchdog: 2 * time.Second, AtEnd: fleet.AtEnd()}
 	}
 	t.do("stop-agent@" + h.Name)
 	t.Must(h.FlushFilter())

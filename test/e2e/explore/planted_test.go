@@ -42,7 +42,7 @@ func TestPlantedBugs(t *testing.T) {
 		},
 		{
 			"open-fence", postgres, "agent-down@primary 8s", "safety: split brain",
-			[]edit{{"agent/lease.go", "i.fences.OpenForWrites(ctx, r)", "r.Until += 60e9; i.fences.OpenForWrites(ctx, r)"}},
+			[]edit{{"agent/lease.go", "if err := i.writeMark(ctx, r);", "r.Until += 60e9; if err := i.writeMark(ctx, r);"}},
 		},
 		{
 			"promotion-before-replay", mariadb, "hold-replay@mirror 2s power-cut@primary crash@mirror 8s commits",

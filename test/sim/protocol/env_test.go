@@ -63,7 +63,7 @@ type chance struct {
 	commits func() time.Duration // latency of a log entry
 	ticks   func() time.Duration // between two ticks of an agent
 	turns   func() time.Duration // between two ticks of a leader
-	lag     func() time.Duration // of a fence of level engine
+	lag     func() time.Duration // of the agent's own fence
 	rhythm  time.Duration        // of a client's writes
 	pace    float64              // slowdown factor of database operations
 }

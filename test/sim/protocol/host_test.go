@@ -149,7 +149,7 @@ func (h *host) forgetPair() {
 	h.file, h.known, h.mark, h.managed, h.letGo = hold.File{}, false, hold.Mark{}, false, true
 }
 
-// watchFence sets a timer for the end of the right. The timer depends on the agent's process at level engine, but
+// watchFence sets a timer for the end of the right. The timer depends on the agent's process for its own fence, but
 // not at level kernel.
 func (h *host) watchFence() {
 	if h.timed || h.fenceAt == 0 || h.endless {

@@ -31,7 +31,7 @@ func setupSteps() []step {
 	}
 	return []step{
 		begin("pair", "a new world: the pair sales is armed, a is the primary of epoch 1, b its mirror; "+
-			"fences are of level engine, as in the product today",
+			"only the agents fence, as on a host whose other fences have failed",
 			func(s *script, _ args) error { return s.setUpPairs(1, false) }),
 		begin("pair fence kernel", "the same with fences that end service by themselves when the right ends",
 			func(s *script, _ args) error { return s.setUpPairs(1, true) }),

@@ -12,7 +12,7 @@
 // different clock offset. Traffic between agents and the witness is captured, so that a wait can be compared with
 // the exact time of the request that started it.
 //
-// The fence level is "engine", so a killed or frozen agent does not fence (docs/reference/fencing.md). Faults
+// The watchdog process is a fake, so a killed or frozen agent does not fence (docs/reference/fencing.md). Faults
 // therefore stop an agent only together with its host, or for less than a lease.
 //
 // Flags: -hours sets the duration of TestHours (default half an hour, 6 nightly) and -seed its seed. -pairs sets

@@ -2,6 +2,7 @@ package whole
 
 import (
 	"context"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 )
@@ -84,6 +86,10 @@ func (h *host) startAgent() {
 		Clock:   func() hold.Instant { return hold.Instant(h.clock + w.now()) },
 		Dial:    func(ctx context.Context, to string) (net.Conn, error) { return connect(ctx, network, to) },
 		Engines: engines, Logger: w.logger(h.name),
+		StartGuard: func() (deadman.Process, error) { // It only answers.
+			output, input := io.Pipe()
+			return deadman.Process{Input: input, Output: output, Kill: func() {}}, nil
+		},
 		Listen: func(address string) (net.Listener, error) {
 			_, port, err := net.SplitHostPort(address)
 			if err != nil {

@@ -1,7 +1,6 @@
 package agentcmd
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -113,52 +112,43 @@ again by then. The systemd unit runs this after every exit of the agent (ExecSto
 background process and returns immediately; with --wait it stays in the foreground.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
 		if !wait {
-			return startDetached(c.File, "fence", "at-end", "--wait") // runs in the root directory
+			return startAtEnd(c.File)
 		}
-		return runDeadman(cmd, c, deadman.AtEnd)
+		logs := openDaemonLog(cmd)
+		defer logs.Flush(flushTimeout)
+		log := logs.Logger(c.Log.Level, c.Log.Format).With("command", "fence at-end")
+		return deadman.AtEnd(cmd.Context(), c, deadman.Options{Logger: log})
 	})
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait in the foreground")
 	return cmd
 }
 
-func fenceGuardCommand() *cobra.Command {
-	return withConfig(&cobra.Command{
-		Use:   "guard",
-		Short: "fence the databases whenever a lease expires (run by the agent on Windows)",
-		Long: `Fence this host's databases whenever their write lease expires while the agent is dead or frozen. On Windows
-the agent starts this watchdog process itself. Elsewhere the kernel fence, or systemd with "fence at-end",
-is stronger. It exits after a minute without an agent.`,
-	}, func(cmd *cobra.Command, c config.Config) error {
-		return runDeadman(cmd, c, deadman.Guard)
-	})
+func startAtEnd(config string) error {
+	cmd, err := newDetachedCommand(config, "fence", "at-end", "--wait")
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("start the background process: %w", err)
+	}
+	return cmd.Process.Release()
 }
 
-func runDeadman(
-	cmd *cobra.Command, c config.Config, run func(context.Context, config.Config, deadman.Options) error,
-) error {
-	logs := openDaemonLog(cmd)
-	defer logs.Flush(flushTimeout)
-	log := logs.Logger(c.Log.Level, c.Log.Format).With("command", "fence "+cmd.Name())
-	return run(cmd.Context(), c, deadman.Options{Logger: log})
-}
-
-// startDetached runs this program with args in its own process group, so that it survives the unit's main process and
-// signals to the terminal's group.
-func startDetached(config string, words ...string) error {
+// newDetachedCommand returns a command of this program that runs in the root directory and in its own process group, so
+// that it survives the unit's main process and signals to the terminal's group.
+func newDetachedCommand(config string, words ...string) (*exec.Cmd, error) {
 	config, err := filepath.Abs(config)
 	if err != nil {
-		return fmt.Errorf("find the configuration: %w", err)
+		return nil, fmt.Errorf("find the configuration: %w", err)
 	}
 	self, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find this program: %w", err)
+		return nil, fmt.Errorf("find this program: %w", err)
 	}
 	//nolint:noctx // It outlives this process.
 	cmd := exec.Command(self, append(words, "--config", config)...)
+	cmd.Args[0] = os.Args[0] // In the playground, this name makes witnessctl an agent.
 	cmd.Dir, cmd.Stderr = filepath.VolumeName(self)+string(filepath.Separator), os.Stderr
 	cmd.SysProcAttr = detachedProcess()
-	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("start the watchdog process: %w", err)
-	}
-	return cmd.Process.Release()
+	return cmd, nil
 }

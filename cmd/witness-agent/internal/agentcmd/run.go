@@ -76,10 +76,14 @@ func runAgent(ctx context.Context, path string, insecure bool, logs *logqueue.Qu
 	if err != nil {
 		return cmdio.UsageError(err)
 	}
+	startGuard, err := newGuardStarter(path)
+	if err != nil {
+		return cmdio.UsageError(err)
+	}
 	raiseProcsForGates(c)
 	priority.Raise()
 	a, err := agent.New(c, agent.Options{
-		Logger: log, Version: version.Current().String(), StartGuard: guardStarter(path), Control: true,
+		Logger: log, Version: version.Current().String(), StartGuard: startGuard, Control: true,
 	})
 	if err != nil {
 		return err

@@ -22,9 +22,6 @@ const defaultConfig = "/etc/witnessd/witness-agent.yaml"
 // serviceCommands returns nothing: services exist only on Windows.
 func serviceCommands() []*cobra.Command { return nil }
 
-// guardStarter returns nil: only Windows needs a watchdog process. Elsewhere the kernel or the supervisor fences.
-func guardStarter(string) func() error { return nil }
-
 // startAgent enables and starts the agent if systemd is running.
 func startAgent(ctx context.Context, w io.Writer, _ string, start bool) error {
 	const command = "systemctl enable --now witness-agent"

@@ -35,11 +35,6 @@ const (
 	stopTimeout = 20 * time.Second
 )
 
-// guardStarter returns a function that starts the watchdog process, `fence guard`.
-func guardStarter(config string) func() error {
-	return func() error { return startDetached(config, "fence", "guard") }
-}
-
 func serviceCommands() []*cobra.Command {
 	cmd := &cobra.Command{Use: "service", Short: "manage the agent's Windows service"}
 	cmd.AddCommand(serviceInstall(), serviceRun(),

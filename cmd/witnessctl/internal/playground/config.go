@@ -99,7 +99,7 @@ func (p *playground) agentConfig(h *machine) object {
 		"witness": object{"endpoints": p.endpoints()},
 		"link":    object{"listen": h.peer, "advertise": h.peer}, "http": object{"listen": h.http},
 		// At this level an agent removes its nftables table, so the name must not be that of a real agent's.
-		"fence":     object{"level": "engine", "table": "witness_playground"},
+		"fence":     object{"level": "watchdog", "table": "witness_playground"},
 		"instances": []object{{"name": "main", "engine": p.Engine, p.Engine: p.database.config(h)}},
 	}
 }

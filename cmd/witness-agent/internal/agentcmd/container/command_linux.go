@@ -59,7 +59,7 @@ func Commands(defaultConfig string) []*cobra.Command {
 	flags.StringVar(&o.address, "address", "", "`name` or address by which the partner reaches this host "+
 		"(default: as --host)")
 	flags.StringVar(&o.tokenFile, "token-file", "", "`file` with a token, read only while there is no certificate")
-	flags.StringVar(&o.fence, "fence", config.FenceKernel, "fence `level`: kernel, or engine to run without "+
+	flags.StringVar(&o.fence, "fence", config.FenceKernel, "fence `level`: kernel, or watchdog to run without "+
 		"the capability NET_ADMIN and accept a weaker fence")
 	flags.BoolVar(&prepares, prepareFlag, false, "")
 	flags.Lookup(prepareFlag).Hidden = true

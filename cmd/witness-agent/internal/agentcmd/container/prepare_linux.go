@@ -133,7 +133,7 @@ func checkCapabilities(level string) error {
 	var missing []error
 	if lacks(unix.CAP_NET_ADMIN) && (level == config.FenceKernel || level == config.FenceAuto) {
 		missing = append(missing, errors.New("the fence needs the capability NET_ADMIN: add it (cap_add, --cap-add), or "+
-			"accept a weaker fence with --fence engine; see docs/reference/fencing.md"))
+			"accept a weaker fence with --fence watchdog; see docs/reference/fencing.md"))
 	}
 	if lacks(unix.CAP_SYS_PTRACE) {
 		missing = append(missing, errors.New("the agent needs the capability SYS_PTRACE to find the database's "+

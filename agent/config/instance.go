@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"github.com/goccy/go-yaml"
@@ -16,7 +14,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/engine/postgres"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/account"
 	"github.com/witnessd/witnessd/agent/internal/engines"
 	"github.com/witnessd/witnessd/agent/pooler"
 )
@@ -153,20 +150,6 @@ func (i Instance) Listen() string {
 
 // Watched reports whether the agent only monitors the instance. The fence must then leave its port alone.
 func (i Instance) Watched() bool { return i.Spec().WatchOnly }
-
-// UserID returns the OS user that the database runs as. That user's programs may connect to the partner's database.
-func (i Instance) UserID() uint32 {
-	name := i.Spec().OSUser
-	if name == "" {
-		return uint32(os.Geteuid())
-	}
-	if u, err := account.Lookup(name); err == nil {
-		if n, err := strconv.ParseUint(u.Uid, 10, 32); err == nil {
-			return uint32(n)
-		}
-	}
-	return uint32(os.Geteuid())
-}
 
 // DiscoverAlsoIn returns the databases on this host that setup can configure, in the registry's order. Once a database
 // is found, errors from further engines are ignored, because their servers may belong to other software. dataDir,

@@ -34,7 +34,6 @@ type Service struct {
 	Port        uint16
 	Partners    []netip.Addr // addresses of the partner's host, which replication comes from
 	PartnerPort uint16       // where the partner's database listens; 0: not known
-	User        uint32       // the uid that the database runs as
 	// Barred are further databases that this host's programs must not reach while it accepts writes, because their fences
 	// may still admit this host as a partner. They get no exemption here. Addresses of this host are ignored.
 	Barred []netip.AddrPort
@@ -269,7 +268,7 @@ func plainAddresses(list []netip.Addr) []netip.Addr {
 }
 
 func sameService(a, b Service) bool {
-	return a.Port == b.Port && a.PartnerPort == b.PartnerPort && a.User == b.User &&
+	return a.Port == b.Port && a.PartnerPort == b.PartnerPort &&
 		slices.Equal(a.Addresses, b.Addresses) && slices.Equal(a.Partners, b.Partners) && slices.Equal(a.Barred, b.Barred)
 }
 

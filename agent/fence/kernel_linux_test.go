@@ -347,11 +347,10 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 			if err != nil {
 				t.Errorf("%s: the agent does not reach its partner's database at %v: %v", when, to, err)
 			}
-			if !as(databaseUser, to) {
-				t.Errorf("%s: the database does not reach its partner at %v", when, to)
-			}
-			if got := as(1234, to); got != others {
-				t.Errorf("%s: a client reaches the partner at %v: %t, want %t", when, to, got, others)
+			for _, user := range []uintptr{0, 1234} {
+				if got := as(user, to); got != others {
+					t.Errorf("%s: user %d reaches the partner at %v: %t, want %t", when, user, to, got, others)
+				}
 			}
 		}
 	}

@@ -213,11 +213,8 @@ func now() hold.Instant { return clock.Boot[hold.Instant]() }
 func (w *testNetwork) newService(name string) Service {
 	return Service{
 		Name: name, Port: servicePort, Partners: []netip.Addr{w.partner.ip4, w.partner.ip6}, PartnerPort: partnerPort,
-		User: databaseUser,
 	}
 }
-
-const databaseUser = 777
 
 func (w *testNetwork) kernelOptions() KernelOptions {
 	return KernelOptions{

@@ -1,7 +1,6 @@
 package fence
 
 import (
-	"encoding/binary"
 	"net/netip"
 	"slices"
 	"strings"
@@ -236,16 +235,16 @@ func (w *writer) writeService(b bases, resetClient *nftables.Chain, own agentCha
 	}
 	if s.PartnerPort != 0 {
 		// The partner's fence admits this host's address for replication. Once this host is primary, local clients
-		// must not use that exemption or receive late responses. Inbound packets have a socket owner only with
-		// early demux, the kernel's default. Forwarded traffic (containers, virtual machines) may also use this
-		// host's address, and never comes from its database.
+		// must not use that exemption or receive late responses. That includes the database's OS user, because a
+		// primary does not replicate from its partner. Resets pass, or the clients would not learn of the rejection.
+		// Forwarded traffic (containers, virtual machines) may also use this host's address.
 		for _, p := range s.Partners {
 			w.addRule(input, matchSource(p), matchTCP(), jumpTo(own.reply))
 			w.addRule(output, matchDest(p), matchTCP(), matchAgentMark(), jumpTo(own.ask))
 			for range lookups {
 				away := lookupSet(awaySet(s))
-				w.addRule(input, matchSource(p), matchTCP(), loadPort(fromPort), away, notUser(s.User), reject())
-				w.addRule(output, matchDest(p), matchTCP(), loadPort(toPort), away, notUser(s.User), reject())
+				w.addRule(input, matchSource(p), matchTCP(), loadPort(fromPort), away, noResetFlag(), reject())
+				w.addRule(output, matchDest(p), matchTCP(), loadPort(toPort), away, noResetFlag(), reject())
 				w.addRule(forward, matchSource(p), matchTCP(), loadPort(fromPort), away, reject())
 				w.addRule(forward, matchDest(p), matchTCP(), loadPort(toPort), away, reject())
 			}
@@ -278,7 +277,7 @@ func (w *writer) writeBarred(output, forward *nftables.Chain, s Service) {
 	w.addRule(output, closed, skip)
 	w.addRule(forward, closed, skip)
 	for _, p := range s.Barred {
-		w.addRule(output, matchDest(p.Addr()), tcpPort(toPort, p.Port()), notUser(s.User), reject())
+		w.addRule(output, matchDest(p.Addr()), tcpPort(toPort, p.Port()), noResetFlag(), reject())
 		w.addRule(forward, matchDest(p.Addr()), tcpPort(toPort, p.Port()), reject())
 	}
 }
@@ -395,20 +394,16 @@ func matchTCP() []expr.Any {
 	}
 }
 
-// resetFlag matches the RST flag. Use it only in chains that see nothing but TCP.
-func resetFlag() []expr.Any {
+// resetFlag and noResetFlag test the RST flag. Use them only in chains that see nothing but TCP.
+func resetFlag() []expr.Any   { return compareResetFlag(expr.CmpOpNeq) }
+func noResetFlag() []expr.Any { return compareResetFlag(expr.CmpOpEq) }
+
+// compareResetFlag compares the RST flag with 0.
+func compareResetFlag(op expr.CmpOp) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: flagsAt, Len: 1},
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{rstFlag}, Xor: []byte{0}},
-		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte{0}},
-	}
-}
-
-// notUser matches sockets of other users. It does not match packets without a socket, as from a closed connection.
-func notUser(uid uint32) []expr.Any {
-	return []expr.Any{
-		&expr.Meta{Key: expr.MetaKeySKUID, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: binary.NativeEndian.AppendUint32(nil, uid)},
+		&expr.Cmp{Op: op, Register: 1, Data: []byte{0}},
 	}
 }
 

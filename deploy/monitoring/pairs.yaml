@@ -47,7 +47,7 @@ groups:
         # A pair that is not ready has its own alert, and so have the codes that are left out.
         expr: >-
           max by (job, pair, host, code) (max_over_time(witnessd_pair_host_warning_info{severity="critical",
-          code!~"fence_fallback|agent_unreachable|primary_hook_failed|virtual_ip_failed|saved_data|diverged_data_kept",
+          code!~"agent_unreachable|primary_hook_failed|virtual_ip_failed|saved_data|diverged_data_kept",
           code!~"disk_slow|disk_hung|link_lossy|cpu_steal"}[1m]))
           and on (job, pair) max_over_time(witnessd_pair_failover_ready[1m]) == 1
         for: 10m
@@ -77,13 +77,13 @@ groups:
           summary: "Replica {{ $labels.host }} of pair {{ $labels.pair }} is sick, and may fall behind: {{ $labels.code }}"
           do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessHostNotFenced
-        expr: max by (job, pair, host) (max_over_time(witnessd_pair_host_warning_info{code="fence_fallback"}[1m]))
+        expr: max by (job, pair, host) (max_over_time(witnessd_pair_host_warning_info{code="fence_missing"}[1m]))
         for: 5m
         labels: {severity: critical}
         annotations:
           runbook: docs/reference/fencing.md
-          summary: "The fence of {{ $labels.host }} (pair {{ $labels.pair }}) fell back to level engine: split brain is possible if its agent fails"
-          do: "witness-agent doctor on that host shows what the kernel fence lacks, usually CAP_NET_ADMIN. To accept the risk, set fence.level to engine."
+          summary: "{{ $labels.host }} (pair {{ $labels.pair }}) has no working fence: automatic failover is off while it is the primary"
+          do: "witnessctl pair show {{ $labels.pair }} says why neither the kernel fence nor the watchdog process works."
       - alert: WitnessAgentsDisconnected
         # An agent that does not report to the witness either has its own alert.
         expr: >-
@@ -110,7 +110,7 @@ groups:
         expr: >-
           max by (job, pair, host, code) (
           max_over_time(witnessd_pair_host_warning_info{code=~"agent_unreachable|pooler_not_resumed", severity="warning"}[1m])
-          or max_over_time(witnessd_pair_replica_warning_info{code=~"fence_fallback|agent_unreachable|virtual_ip_failed|pooler_not_resumed"}[1m]))
+          or max_over_time(witnessd_pair_replica_warning_info{code=~"fence_missing|agent_unreachable|virtual_ip_failed|pooler_not_resumed"}[1m]))
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -66,16 +66,14 @@ tests:
       - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x60"}
       - {series: 'witnessd_pair_failover_ready{job="w", instance="n1", pair="sales"}', values: "1x60"}
       - {series: 'witnessd_pair_host_heard{job="w", instance="n1", pair="sales", host="b"}', values: "1x60"}
-      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="fence_level_chosen", severity="notice"}', values: "1x60"}
-      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="b", code="fence_fallback", severity="critical"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="b", code="fence_missing", severity="warning"}', values: "1x60"}
       - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="b", code="agent_unreachable", severity="critical"}', values: "1x60"}
       - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="primary_hook_failed", severity="critical"}', values: "1x60"}
       - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="virtual_ip_failed", severity="critical"}', values: "1x60"}
       - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="pooler_not_resumed", severity="warning"}', values: "1x60"}
-      - {series: 'witnessd_pair_replica_warning_info{job="w", pair="sales", host="c", code="fence_fallback", severity="warning"}', values: "1x60"}
+      - {series: 'witnessd_pair_replica_warning_info{job="w", pair="sales", host="c", code="fence_missing", severity="warning"}', values: "1x60"}
       - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="name_unresolved", severity="warning"}', values: "1x60"}
       - {series: 'witnessd_pair_replica_warning_info{job="w", pair="sales", host="c", code="log_blocked", severity="warning"}', values: "1x60"}
-      - {series: 'witnessd_pair_replica_warning_info{job="w", pair="sales", host="d", code="fence_level_chosen", severity="notice"}', values: "1x60"}
     promql_expr_test:
       - expr: 'sum by (alertname, host, code) (ALERTS{alertstate="firing"})'
         eval_time: 14m
@@ -85,7 +83,7 @@ tests:
           - {labels: '{alertname="WitnessClientsNotRouted", host="a", code="primary_hook_failed"}', value: 1}
           - {labels: '{alertname="WitnessClientsNotRouted", host="a", code="virtual_ip_failed"}', value: 1}
           - {labels: '{alertname="WitnessPairIncomplete", host="a", code="pooler_not_resumed"}', value: 1}
-          - {labels: '{alertname="WitnessPairIncomplete", host="c", code="fence_fallback"}', value: 1}
+          - {labels: '{alertname="WitnessPairIncomplete", host="c", code="fence_missing"}', value: 1}
           - {labels: '{alertname="WitnessHostProblem", host="a", code="name_unresolved"}', value: 1}
           - {labels: '{alertname="WitnessHostProblem", host="c", code="log_blocked"}', value: 1}
 

@@ -2,16 +2,12 @@ package view
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/timing"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
-
-// packagedWatchdogTimeout is WatchdogSec in the packaged unit.
-const packagedWatchdogTimeout = 2 * time.Second
 
 func readTiming(p *witnessv1.Pair) timing.Profile {
 	q := p.GetPolicy()
@@ -78,7 +74,7 @@ func TimingWarnings(p *witnessv1.Pair, change *witnessv1.Policy) (texts []string
 		texts = append(texts, fmt.Sprintf("this timing leaves too little room: two delays of %v in a row can stop the "+
 			"primary. %s", t.DelayLimit(), remedy))
 	}
-	return append(texts, listLeaseLimits(p, t)...)
+	return texts
 }
 
 // explainUnmeasured returns why a host's delays are unknown, or "" if they are known.
@@ -96,20 +92,4 @@ func explainUnmeasured(p *witnessv1.Pair, h *witnessv1.HostState) string {
 		return "its agent has only " + Duration(d.Measured) + " of samples; check pair show in a minute"
 	}
 	return ""
-}
-
-// listLeaseLimits names the fences that a short lease defeats. The agents report that only after the change.
-func listLeaseLimits(p *witnessv1.Pair, t timing.Profile) (texts []string) {
-	var watched []string
-	for _, h := range p.GetHosts() {
-		if h.GetReport().GetFenceLevel() == "watchdog" || p.GetPolicy().GetSiteFailover().AsDuration() > 0 {
-			watched = append(watched, h.GetHost())
-		}
-	}
-	if limit := timing.MaxWatchdogTimeout(t.Lease, t.Guard); len(watched) > 0 && limit < packagedWatchdogTimeout {
-		texts = append(texts, fmt.Sprintf("under systemd, fencing level watchdog and site failover now need a WatchdogSec "+
-			"of at most %v on %s (packaged: %v); lower it, or choose the profile default", max(0, limit),
-			strings.Join(watched, " and "), packagedWatchdogTimeout))
-	}
-	return texts
 }

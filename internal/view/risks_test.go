@@ -9,46 +9,21 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func setFenceWarning(h *witnessv1.HostState, code string, severity witnessv1.Severity, cause, remedy string) {
+// withFenceFallback is the report of an agent of release 0.5.0 that has no fence.
+func withFenceFallback(p *witnessv1.Pair) {
+	h := p.GetHosts()[1]
 	h.Report.FenceLevel = "engine"
 	h.Report.Engine.Warnings = []*witnessv1.Warning{{
-		Code: code, Severity: severity, Host: h.GetHost(), Remedy: remedy,
-		Text: cause + ", so split brain is possible if the agent is killed or frozen",
+		Code: "fence_fallback", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Host: h.GetHost(),
+		Text:   "the fence fell back to level engine, so split brain is possible if the agent is killed or frozen",
+		Remedy: "enable the kernel fence",
 	}}
 }
 
-func withChosenFence(p *witnessv1.Pair) {
-	for _, h := range view.AllHosts(p) {
-		setFenceWarning(h, "fence_level_chosen", witnessv1.Severity_SEVERITY_NOTICE, "fence.level is set to engine", "")
-	}
-}
-
-func withFenceFallback(p *witnessv1.Pair) {
-	setFenceWarning(p.GetHosts()[1], "fence_fallback", witnessv1.Severity_SEVERITY_CRITICAL,
-		"the fence fell back to level engine", "enable the kernel fence")
-}
-
-func TestChosenFenceIsListedButHealthy(t *testing.T) {
-	for _, p := range []*witnessv1.Pair{nodetest.Pair("sales", withChosenFence), withReplicas(withChosenFence)} {
-		if s := view.StateOf(p); s != (view.State{Word: "armed", Level: view.Fine}) {
-			t.Errorf("got %+v, want a plain armed pair", s)
-		}
-		if text := plain(0).Summary(p); !strings.Contains(text, "notice from db1 (fence_level_chosen)") {
-			t.Errorf("pair show omits the notice:\n%s", text)
-		}
-	}
-}
-
-func TestFenceFallbackIsNamedButEndsAWait(t *testing.T) {
+func TestOlderAgentWithoutFenceIsNamedButEndsAWait(t *testing.T) {
 	p := nodetest.Pair("sales", withFenceFallback)
 	if s := view.StateOf(p); s.Word != "at risk" || !strings.Contains(s.Note, "fence") || !view.Settled(p) {
 		t.Errorf("got %+v, settled %t; want a settled pair that is at risk", s, view.Settled(p))
-	}
-}
-
-func TestFenceFallbackTellsItsEffect(t *testing.T) {
-	if d := view.Diagnose(nodetest.Pair("sales", withFenceFallback), nil); !strings.Contains(d.Clients, "two primaries") {
-		t.Errorf("got %+v, want the effect of a missing fence", d)
 	}
 }
 

@@ -162,7 +162,6 @@ func TestShow(t *testing.T) {
 	}{
 		{"armed", nodetest.Pair("sales", fenced("engine"), last)},
 		{"exposed", nodetest.Pair("sales", nodetest.Exposed, fenced(""))},
-		{"fenced-alike", nodetest.Pair("sales", withChosenFence)},
 		{"unfenced", nodetest.Pair("sales", withFenceFallback)},
 		{"watchdog", nodetest.Pair("sales", fenced("engine"), func(p *witnessv1.Pair) {
 			p.GetHosts()[1].GetReport().Watchdog = true

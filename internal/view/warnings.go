@@ -149,14 +149,10 @@ func worstWarning(p *witnessv1.Pair) string {
 	return warningNote(firstConcern(currentWarnings(p.GetHosts())))
 }
 
-// codeFenceChosen is the notice of a setting that its owner chose. It never passes, so it is listed with a pair's
-// warnings, but does not make the pair stand out.
-const codeFenceChosen = "fence_level_chosen"
-
 // firstConcern returns the first warning that belongs in a pair's state, apart from that of findLoss, or nil.
 func firstConcern(list []*witnessv1.Warning) *witnessv1.Warning {
 	for _, w := range list {
-		if w.GetCode() != codeFenceChosen && !isLoss(w) {
+		if !isLoss(w) {
 			return w
 		}
 	}
@@ -166,8 +162,6 @@ func firstConcern(list []*witnessv1.Warning) *witnessv1.Warning {
 // describeCritical continues "clients can write" with the effect of the first critical warning.
 func describeCritical(p *witnessv1.Pair) string {
 	switch firstConcern(currentWarnings(p.GetHosts())).GetCode() {
-	case "fence_fallback":
-		return ", but a failover could leave two primaries"
 	case "agent_unreachable":
 		return ", but may be cut off whenever the witness is unreachable"
 	case "primary_hook_failed", "virtual_ip_failed":
@@ -188,7 +182,6 @@ func (v View) BeforeRestart(p *witnessv1.Pair) string {
 }
 
 func (v View) renderBeforehand(p *witnessv1.Pair, name string, omit ...string) string {
-	omit = append(omit, codeFenceChosen)
 	text := v.renderWarnings(p, func(m Remark) bool { return m.Host == name && !slices.Contains(omit, m.Code) })
 	if text != "" {
 		text = v.renderParagraph(name+" would become primary, and has warnings:", "", table.Warn) + text

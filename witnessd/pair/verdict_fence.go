@@ -26,8 +26,8 @@ func FenceVerdict(r Record, w Watch, now Instant) Verdict {
 	return q.verdict
 }
 
-// fencesWithoutAgent reports whether the host stops serving even if its agent is dead or frozen. A watchdog at level
-// engine does not suffice: the agent reports level watchdog if it would stop the database within the lease.
+// fencesWithoutAgent reports whether the host stops serving even if its agent is dead or frozen. The level none does
+// not suffice, nor does the level engine of release 0.5.0.
 func (r Report) fencesWithoutAgent() bool {
 	return r.FenceLevel == "kernel" || r.FenceLevel == "gate" || r.FenceLevel == "watchdog"
 }

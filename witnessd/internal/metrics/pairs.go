@@ -263,7 +263,7 @@ func newEnumLabel(name, value, prefix string) *dto.LabelPair {
 
 // fenceLevel maps unknown levels to one value, so that an agent cannot create arbitrary series.
 func fenceLevel(level string) string {
-	if slices.Contains([]string{"kernel", "gate", "watchdog", "engine"}, level) {
+	if slices.Contains([]string{"kernel", "gate", "watchdog", "none", "engine"}, level) { // engine: release 0.5.0
 		return level
 	}
 	return "unknown"

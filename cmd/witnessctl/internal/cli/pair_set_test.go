@@ -29,7 +29,6 @@ func TestTimingWarnings(t *testing.T) {
 		{"old agent", fast, func(h host) { h.Report.Delays = nil }, "db2 are not measured"},
 		{"unreachable", fast, func(h host) { h.Fresh, h.Age = false, seconds(60) }, "not reporting"},
 		{"on time for the old lease", fast, func(h host) { h.Fresh, h.Age = false, seconds(2) }, ""},
-		{"watchdog", fast, func(h host) { h.Report.FenceLevel = "watchdog" }, "at most 450ms on db2"},
 		{"timing unchanged", "--rto 1m", func(h host) { h.Report.Delays = nil }, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -213,7 +213,7 @@ func goodAnswer() *witnessv1.PairAnswer {
 			MirrorTimeout:  durationpb.New(2 * time.Second),
 			ReleaseTimeout: durationpb.New(time.Minute), PromoteTimeout: durationpb.New(time.Minute),
 			Strict: new(true), SiteFailover: durationpb.New(30 * time.Second),
-			LeaveSick: new(true), MirrorLagTimeout: durationpb.New(time.Minute),
+			LeaveSick: new(true), MirrorLagTimeout: durationpb.New(time.Minute), DisposableTables: new("*"),
 		},
 		LongestLease: durationpb.New(5 * time.Second),
 		Procedure: &witnessv1.Procedure{
@@ -230,6 +230,8 @@ func goodAnswer() *witnessv1.PairAnswer {
 		},
 		PartnerIncarnation: "boot", Challenge: 5, SiteStandby: "db3", SiteArmed: true,
 		Task: &witnessv1.TaskOrder{Kind: witnessv1.TaskKind_TASK_KIND_CONVERT, Procedure: "p-9", Version: 17},
+
+		LocalDataCheck: &witnessv1.LocalDataCheck{Id: "p-9/expose", KeepsSlots: true},
 		Hosts: []*witnessv1.Replica{
 			{Member: &witnessv1.Member{Host: "db1"}}, {Member: &witnessv1.Member{Host: "db2"}},
 			{Member: &witnessv1.Member{Host: "db3"}, Spare: true},

@@ -10,14 +10,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
@@ -34,7 +32,7 @@ import (
 const keptInfix = ".kept-"
 
 // maintainRetention corrects the expiry of a running server, and deletes the kept files that have expired.
-func (e *Engine) maintainRetention(ctx context.Context, r *process.Run, s *sqlconn.Session, primary bool) error {
+func (e *Engine) maintainRetention(ctx context.Context, s *sqlconn.Session, primary bool) error {
 	if e.inst.ReadMeta().Role == "" {
 		return nil // The server has not been a primary or a mirror yet.
 	}
@@ -45,32 +43,40 @@ func (e *Engine) maintainRetention(ctx context.Context, r *process.Run, s *sqlco
 	if !primary {
 		expiry, err := e.queryPrimaryExpiry(ctx, s)
 		if err != nil { // ProbePartner reports that. The primary may keep more, so no kept file is deleted.
-			return e.correctExpiry(ctx, r, s, false)
+			return e.correctExpiry(ctx, s, false)
 		}
 		if changed, err = e.inheritExpiry(expiry); err != nil {
 			return err
 		}
 	}
-	if err := e.correctExpiry(ctx, r, s, changed); err != nil {
+	if err := e.correctExpiry(ctx, s, changed); err != nil {
 		return err
 	}
 	return e.deleteExpiredKeptFiles(ctx, s)
 }
 
-// correctExpiry replaces an outdated expiry that the agent has given the running server.
-func (e *Engine) correctExpiry(ctx context.Context, r *process.Run, s *sqlconn.Session, inheritedChanged bool) error {
+// correctExpiry gives a running server the expiry with which the agent would start it, if it has an outdated one from
+// the agent, or none for the agent's binlog. A value from SET GLOBAL stays, unless the primary's has changed.
+func (e *Engine) correctExpiry(ctx context.Context, s *sqlconn.Session, inheritedChanged bool) error {
 	wanted, err := e.inst.ReadRetention(ctx)
 	if err != nil {
 		return err
 	}
 	expiry, err := queryExpiry(ctx, s)
-	if err != nil {
+	if err != nil || expiry == wanted.Expiry {
 		return err
 	}
-	// A value from SET GLOBAL stays. Releases up to 0.5.0 passed the default to every server that they started.
-	args, _ := instance.CommandLine(r.PID) // A server that has exited needs no correction.
-	hasDefault := expiry == conf.DefaultExpiry && slices.Contains(args, conf.ExpirySetting(expiry).Arg())
-	outdated := (hasDefault && conf.KeepsLonger(wanted.Expiry, expiry)) || (inheritedChanged && wanted.SetByAgent)
+	found, err := s.QueryRow(ctx, `select sum(global_value_origin = 'SQL') as at_run_time,
+		sum(global_value_origin <> 'COMPILE-TIME') as anywhere, @@global.log_bin_basename as binlog
+		from information_schema.system_variables where variable_name in (?, 'expire_logs_days')`, conf.ExpiryVariable)
+	if err != nil {
+		return fmt.Errorf("read where the binlog's expiry was set: %w", err)
+	}
+	// Releases up to 0.5.0 put the default on the command line and into the agent's option file.
+	hasOldDefault := expiry == conf.DefaultExpiry && found["at_run_time"] == "0" && conf.KeepsLonger(wanted.Expiry, expiry)
+	// That file now has no expiry, so neither has a server that somebody else has started.
+	lacksExpiry := found["anywhere"] == "0" && filepath.Base(found["binlog"]) == conf.DefaultBinlog
+	outdated := hasOldDefault || (wanted.SetByAgent && (lacksExpiry || inheritedChanged))
 	if !outdated {
 		return nil
 	}

@@ -93,3 +93,29 @@ func TestEarlierExpiryIsUndone(t *testing.T) {
 		t.Errorf("the next start would delete files: %v\n%s", err, text)
 	}
 }
+
+// TestExpiryAfterManualStart: a server that the agent has not started has only the option files. With today's, its
+// binlog would fill the disk, and with those of 0.5.0 it would delete the administrator's files.
+func TestExpiryAfterManualStart(t *testing.T) {
+	t.Parallel()
+	a, _ := newLonePrimary(t)
+	a.stopManually()
+	a.awaitExit()
+	a.startManually()
+	a.awaitExpiry("864000")
+
+	a.mustExec("set global expire_logs_days = 0")
+	check(t, a.correctExpiry(timeoutContext(t, eventTimeout), a.checkConn, false))
+	if got := a.queryValue("select @@binlog_expire_logs_seconds"); got != "0" {
+		t.Errorf("the administrator's expiry was replaced by %s", got)
+	}
+
+	a.stopManually()
+	a.awaitExit()
+	gate, _, err := a.inst.GateFile()
+	check(t, err)
+	insertOption(t, gate, "binlog_expire_logs_seconds = 864000")
+	insertOption(t, a.cfg.ConfigFile, "log_bin = shop-bin")
+	a.startManually()
+	a.awaitExpiry("0")
+}

@@ -60,7 +60,7 @@ func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run,
 		Subject: fmt.Sprint(r.ID, primary, state.Following), Start: e.tasks.Until(r.Gone),
 		Interval: noticeInterval, Timeout: noticeInterval, StaleTimeout: noticeInterval + time.Second,
 		Run: func(ctx context.Context) []engine.Warning {
-			return append(e.findNotices(ctx, r, primary), updateWarnings(r)...)
+			return append(e.findNotices(ctx, primary), updateWarnings(r)...)
 		},
 	})
 	found = slices.Concat(found, n.listTableWarnings(primary, clock.Now()), e.differenceWarnings(ctx, r, primary),
@@ -87,7 +87,7 @@ func (n *notices) listTableWarnings(primary bool, now time.Time) []engine.Warnin
 		"the agent has no recent check of whether all tables are transactional", "")}
 }
 
-func (e *Engine) findNotices(ctx context.Context, r *process.Run, primary bool) (found []engine.Warning) {
+func (e *Engine) findNotices(ctx context.Context, primary bool) (found []engine.Warning) {
 	add := func(kind *warning.Kind, text, remedy string) {
 		if text != "" {
 			found = append(found, kind.With(text, remedy))
@@ -98,7 +98,7 @@ func (e *Engine) findNotices(ctx context.Context, r *process.Run, primary bool) 
 		found = append(found, e.cloneWarnings(ctx, s)...)
 		cutOff, err := e.cutOffReplicas(ctx, s)
 		add(warning.ReplicaCutOff, cutOff, "point them at a position that this server has, or clone them again")
-		err = errors.Join(err, e.maintainRetention(ctx, r, s, primary))
+		err = errors.Join(err, e.maintainRetention(ctx, s, primary))
 		if !primary {
 			older, errOlder := e.describeOlderVersion(ctx, s)
 			add(warning.VersionOlder, older, "finish the upgrade on this host")

@@ -83,6 +83,9 @@ func (e *Engine) adaptRelaySync(ctx context.Context, r *process.Run, at sqlconn.
 	switch {
 	case settings.CatchingUp && acknowledged:
 		return e.inst.WithSession(ctx, e.endCatchUp)
+	case !settings.CatchingUp && !settings.SyncsAll: // After a reboot, nothing would show that commits may be missing.
+		e.log.WarnContext(ctx, "restoring sync_relay_log, which mirror_sync: disk requires")
+		return e.checkConn.ExecAll(ctx, "set global sync_relay_log = "+conf.SyncRelayLog(SyncDisk))
 	case !settings.CatchingUp && received && !acknowledged:
 		return e.beginCatchUpIfBehind(ctx, r, at)
 	}

@@ -19,6 +19,9 @@ func TestCatchUp(t *testing.T) {
 	if !b.syncsRelayLog() {
 		t.Fatal("by default, the mirror acknowledges commits that are not on its disk")
 	}
+	b.mustExec("set global sync_relay_log = default")
+	b.awaitState("syncs again after a change at run time", func(engine.State) bool { return b.syncsRelayLog() })
+
 	a.mustExec("create table shop.large (text longtext)")
 	a.mustRelease()
 	b.mustExec("set global read_binlog_speed_limit = 100") // In kB/s.

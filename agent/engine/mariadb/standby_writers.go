@@ -17,7 +17,7 @@ import (
 // read_only does not stop an account with READ_ONLY ADMIN, and no supported version has a setting that does. A standby
 // would acknowledge such a write, which the primary never gets. It therefore counts as writable, which keeps clients
 // out, unless a recent check of its own grant tables has found no such account. Grants arrive by replication at any
-// time, so every health check repeats that.
+// time, so every health check asks whether one has, and reads the tables again if so.
 
 const (
 	// The time between two checks grows with their cost, from minWritersInterval to maxWritersInterval.
@@ -26,6 +26,8 @@ const (
 	writersCostFactor  = 10
 	// writersMaxAge is how long a result is valid. It bridges a check that fails on a lock.
 	writersMaxAge = 3 * time.Second
+	// grantsRereadInterval bounds how long a direct change of the tables, which no counter shows, goes unnoticed.
+	grantsRereadInterval = 30 * time.Second
 	// A health check waits for writersWaitTimeout, or for firstWritersWaitTimeout if the readers of an earlier agent would
 	// otherwise be cut off.
 	writersWaitTimeout      = 10 * time.Millisecond
@@ -45,15 +47,26 @@ type writersResult struct {
 	began   time.Time
 	took    time.Duration
 	writers string // "": none
+
+	changes   int64     // the server's count of statements that change privileges
+	changedAt time.Time // when that count was first seen
+	readAt    time.Time // when the grant tables were last read
+}
+
+// isRereadDue reports whether the grant tables must be read although no new statement was counted. The last one may
+// have waited for a lock, so the readings go on after it, at intervals that double.
+func (w writersResult) isRereadDue(now time.Time) bool {
+	return now.Sub(w.readAt) >= min(w.readAt.Sub(w.changedAt), grantsRereadInterval)
 }
 
 // mayAcceptWrites reports whether a client on another host may be able to write on a server that is not a primary.
 func (e *Engine) mayAcceptWrites(ctx context.Context, r *process.Run) bool {
 	w := &e.notices.writers
+	last := w.last
 	var done chan struct{}
 	check := background.Check[writersResult]{
 		Subject: r.ID, Timeout: noticeInterval,
-		Interval: min(max(minWritersInterval, writersCostFactor*w.last.took), maxWritersInterval),
+		Interval: min(max(minWritersInterval, writersCostFactor*last.took), maxWritersInterval),
 		Start: func(ctx context.Context, round func(context.Context)) bool {
 			ended := make(chan struct{})
 			done = ended
@@ -62,7 +75,7 @@ func (e *Engine) mayAcceptWrites(ctx context.Context, r *process.Run) bool {
 				round(ctx)
 			})
 		},
-		Run: func(ctx context.Context) writersResult { return e.findWriters(ctx, r) },
+		Run: func(ctx context.Context) writersResult { return e.findWriters(ctx, r, last) },
 	}
 	found, _ := w.rounds.Latest(ctx, check)
 	if done != nil && !e.promoting.Load() {
@@ -89,11 +102,25 @@ func (e *Engine) mayAcceptWrites(ctx context.Context, r *process.Run) bool {
 	return !isRecent || w.last.writers != ""
 }
 
-func (e *Engine) findWriters(ctx context.Context, r *process.Run) writersResult {
+// findWriters is one check, and renews the last result if it still holds. It returns no error, because the other checks
+// report a server that cannot be queried.
+func (e *Engine) findWriters(ctx context.Context, r *process.Run, last writersResult) writersResult {
 	began := clock.Now()
-	writers, err := e.checkConn.RemoteWriters(ctx)
+	changes, err := e.checkConn.CountPrivilegeChanges(ctx)
 	if err != nil {
-		return writersResult{} // The other checks report a server that cannot be queried.
+		return writersResult{}
 	}
-	return writersResult{run: r.ID, began: began, took: clock.Since(began), writers: textlist.JoinFew(writers)}
+	found := last
+	if last.run != r.ID || last.changes != changes {
+		found = writersResult{run: r.ID, changes: changes, changedAt: began}
+	}
+	if found.readAt.IsZero() || found.isRereadDue(began) {
+		writers, err := e.checkConn.RemoteWriters(ctx)
+		if err != nil {
+			return writersResult{}
+		}
+		found.writers, found.readAt = textlist.JoinFew(writers), began
+	}
+	found.began, found.took = began, clock.Since(began)
+	return found
 }

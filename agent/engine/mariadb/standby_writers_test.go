@@ -4,10 +4,32 @@ package mariadb
 
 import (
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
+
+// TestGrantsAreReread: a statement that takes effect long after it was counted is noticed, and so is a direct change.
+func TestGrantsAreReread(t *testing.T) {
+	t.Parallel()
+	changed := time.Unix(1, 0)
+	for _, c := range []struct {
+		read, now time.Duration // since the change
+		want      bool
+	}{
+		{0, time.Millisecond, true},
+		{2 * time.Second, 3 * time.Second, false},
+		{2 * time.Second, 4 * time.Second, true},
+		{time.Hour, time.Hour + grantsRereadInterval/2, false},
+		{time.Hour, time.Hour + grantsRereadInterval, true},
+	} {
+		last := writersResult{changedAt: changed, readAt: changed.Add(c.read)}
+		if got := last.isRereadDue(changed.Add(c.now)); got != c.want {
+			t.Errorf("read after %v, due after %v: %t", c.read, c.now, got)
+		}
+	}
+}
 
 // TestWritableStandby: a standby counts as writable while a client on another host could get past read_only, or while
 // that is unknown.
@@ -18,6 +40,23 @@ func TestWritableStandby(t *testing.T) {
 		"create role inner_role", "create role outer_role", "grant read_only admin on *.* to inner_role",
 		"grant inner_role to outer_role", "grant all on shop.* to shopper@localhost identified by 'shopper'",
 		"create procedure shop.add_row() sql security invoker insert into shop.t values (1, 'procedure')")
+	a.mustExec("insert into shop.t values (100, 'marker')")
+	awaitSameRows(t, a, b)
+	// replicate runs a statement on the primary. The standby must read its grant tables after it, and not otherwise.
+	replicate := func(statement string) {
+		t.Helper()
+		ctx, r := timeoutContext(t, eventTimeout), b.lastRun()
+		idle := b.findWriters(ctx, r, writersResult{})
+		idle.changedAt = idle.changedAt.Add(-time.Hour)
+		if got := b.findWriters(ctx, r, idle); got.changes == idle.changes && !got.readAt.Equal(idle.readAt) {
+			t.Errorf("an idle standby has read its grant tables before %s", statement)
+		}
+		a.mustExec(statement, "update shop.t set n = n + 1") // The row shows that the statement was applied.
+		awaitSameRows(t, a, b)
+		if got := b.findWriters(ctx, r, idle); got.writers == idle.writers {
+			t.Errorf("%s goes unnoticed: %+v", statement, got)
+		}
+	}
 	isWritable := func(s engine.State) bool { return s.Writable }
 	isReadOnly := func(s engine.State) bool { return !s.Writable }
 	for _, c := range []struct{ allow, forbid string }{
@@ -28,10 +67,9 @@ func TestWritableStandby(t *testing.T) {
 		{"grant proxy on admin@localhost to webshop", "revoke proxy on admin@localhost from webshop"},
 		{"alter procedure shop.add_row sql security definer", "alter procedure shop.add_row sql security invoker"},
 	} {
-		a.mustExec(c.allow)
+		replicate(c.allow)
 		b.awaitState("is writable after "+c.allow, isWritable)
-		a.mustExec(c.forbid)
-		awaitSameRows(t, a, b)
+		replicate(c.forbid)
 		b.awaitState("is read-only after "+c.forbid, isReadOnly)
 	}
 

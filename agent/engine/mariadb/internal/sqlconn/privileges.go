@@ -40,6 +40,23 @@ func (s *Session) RemoteWriters(ctx context.Context) ([]string, error) {
 	return found.writeRemotely, err
 }
 
+// CountPrivilegeChanges counts the statements, also replicated ones, that may have changed the result of RemoteWriters.
+// The server counts a statement when it begins. The cost does not depend on the number of accounts.
+func (s *Session) CountPrivilegeChanges(ctx context.Context) (count int64, err error) {
+	counters, err := s.Query(ctx, `show global status where variable_name in ('Com_grant', 'Com_grant_role',
+		'Com_revoke', 'Com_revoke_all', 'Com_revoke_role', 'Com_create_user', 'Com_alter_user', 'Com_rename_user',
+		'Com_drop_user', 'Com_create_role', 'Com_drop_role', 'Com_create_procedure', 'Com_alter_procedure',
+		'Com_drop_procedure', 'Com_create_package_body', 'Com_drop_package', 'Com_drop_package_body', 'Com_drop_db',
+		'Com_flush')`)
+	if err != nil {
+		return 0, fmt.Errorf("count the changes of privileges: %w", err)
+	}
+	for _, counter := range counters {
+		count += counter.number("value")
+	}
+	return count, nil
+}
+
 // privilegedAccounts finds the accounts with such privileges, granted directly, through roles or as a proxy. It leaves
 // out locked accounts and the local ones of administrators. prefix may set variables for each statement.
 func (s *Session) privilegedAccounts(ctx context.Context, prefix, agent string) (privileged, error) {

@@ -17,7 +17,7 @@ func (s *Session) AccountWarnings(ctx context.Context, agent string) (list []eng
 	if who := accounts.writeOnMirror; len(who) > 0 {
 		effect := "and the primary would lack those rows"
 		if len(accounts.writeRemotely) > 0 {
-			effect = "so the kernel fence and the role endpoints keep readers off the standbys"
+			effect = "so the role endpoints and the kernel fence, where it is used, keep readers off the standbys"
 		}
 		list = append(list, warning.ReadOnlyBypass.With(
 			textlist.JoinFew(who)+" may write on a standby despite read_only, "+effect,

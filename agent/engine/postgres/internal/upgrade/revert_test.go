@@ -51,6 +51,7 @@ func createInstance(t *testing.T, data, config string) (root string, in *instanc
 		"opt/17.2/postgres": "", "opt/17.10/postgres": "", config + "/postgresql.conf": "work_mem = 5MB",
 		data + "/PG_VERSION": "15", data + "/global/pg_control": "old", data + "/base/1/16384": "rows",
 		data + "/standby.signal": "", data + "/witness/rest.conf": "gate", data + "/pg_wal/00000002.history": "1",
+		data + ".tls/server.key": "key",
 	}))
 	return root, &instance.Instance{
 		Log: slog.New(slog.DiscardHandler), User: owner.User{UID: os.Getuid(), GID: os.Getgid()},

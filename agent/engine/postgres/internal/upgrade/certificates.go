@@ -4,7 +4,6 @@ package upgrade
 
 import (
 	"context"
-	"errors"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
@@ -15,11 +14,7 @@ var _ engine.CertificateProvider = (*Engine)(nil)
 
 // ServerCertificate implements [engine.CertificateProvider].
 func (e *Engine) ServerCertificate(ctx context.Context) ([]byte, error) {
-	provider, ok := e.server().(engine.CertificateProvider)
-	if !ok {
-		return nil, errors.New("its server provides no certificate")
-	}
-	return provider.ServerCertificate(ctx)
+	return e.server().ServerCertificate(ctx)
 }
 
 // moveCertificates gives the new version the agent's certificate and pins, so that it has TLS from its first start.

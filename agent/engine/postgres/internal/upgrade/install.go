@@ -25,8 +25,11 @@ import (
 )
 
 // installConfig copies Debian's configuration directory, and renames the old postgresql.conf. Debian's tools then no
-// longer see the old cluster, so purging its package deletes no data.
+// longer see the old cluster, so purging its package deletes no data. The agent's certificate moves along.
 func (j *job) installConfig() error {
+	if err := j.moveCertificates(); err != nil {
+		return err
+	}
 	if !j.movesConfig() || !fsutil.Exists(j.old.AdminFile()) {
 		return nil
 	}
@@ -49,7 +52,6 @@ func (j *job) installData() error {
 		func() error { return writeFile(to+pgconf.RestFile, []byte(pgconf.RestText()), 0o600) },
 		func() error { return move(to+disabledSignal, to+pgconf.StandbySignal) },
 		func() error { return move(j.workPath(extensionsFile), j.DataDir+"."+extensionsFile) },
-		j.moveCertificates,
 		func() error { return move(j.stagingDir(), j.DataDir) },
 	)
 }

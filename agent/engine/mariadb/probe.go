@@ -39,6 +39,7 @@ func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", engine.ErrLoginRefused, err)
 	}
+	e.requestFirstPin(ctx, peer)
 	err = e.inst.WithCurrentPin(ctx, peer, func() error { return e.inst.CheckRejoin(ctx, peer.Address, password) })
 	refused.Store(isNotAdmitted(err) || password != own)
 	switch {

@@ -53,6 +53,8 @@ const (
 	nameCheckTimeout = 500 * time.Millisecond
 	// transportCheckTimeout bounds a probe's check of the replication connection, within the probe's own time.
 	transportCheckTimeout = 2 * time.Second
+	// firstPinTimeout bounds a probe's wait for the partner's agent, and leaves most of its time for the login.
+	firstPinTimeout = time.Second
 	// reconnectBacklogTimeout is how soon a standby must apply what it has received, to reconnect only for TLS.
 	reconnectBacklogTimeout = 200 * time.Millisecond
 )
@@ -136,6 +138,16 @@ func (e *Engine) prepareTransport(ctx context.Context, s *sqlconn.Session, peer 
 		err = e.inst.SavePin(peer.Address)
 	}
 	return t, err
+}
+
+// requestFirstPin lets a probe verify even its first login, in which an impostor could request the password.
+func (e *Engine) requestFirstPin(ctx context.Context, peer engine.Peer) {
+	if pin, _ := e.inst.Pin(peer.Address); pin.IsKnown() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstPinTimeout)
+	defer cancel()
+	_, _ = e.inst.UpdatePin(ctx, peer) // The probe must work while that agent is down.
 }
 
 // requirePin fails unless it is known how to protect a connection to the primary. Without an answer from the primary's

@@ -316,3 +316,19 @@ func TestOwnCertificateIsUsed(t *testing.T) {
 		}
 	}
 }
+
+// TestFirstProbeIsVerified: a host asks for the certificate before its first login, in which an impostor could request
+// the password.
+func TestFirstProbeIsVerified(t *testing.T) {
+	t.Parallel()
+	a, b := newLonePrimary(t)
+	a.mustRelease()
+	a.awaitDeferred()
+	other, _, err := servercert.Issue("127.0.0.1")
+	check(t, err)
+	peer := a.asPeer()
+	peer.Certificate = func(context.Context) ([]byte, error) { return other, nil }
+	if err := b.ProbePartner(timeoutContext(t, eventTimeout), peer); !errors.Is(err, servercert.ErrMismatch) {
+		t.Errorf("the probe of a server with another certificate: %v", err)
+	}
+}

@@ -52,6 +52,12 @@ func Settled(p *witnessv1.Pair) bool {
 // QuorumAtRisk reports whether a pair is not ready only because the witness needs a member's machine for its quorum.
 func QuorumAtRisk(p *witnessv1.Pair) bool { return conditionOf(p).GetReason() == "WITNESS_LOST" }
 
+// NeedsRelease reports whether an armed pair's mirror is configured to take over only from a primary that steps down.
+// Such a pair is never [Protected].
+func NeedsRelease(p *witnessv1.Pair) bool {
+	return p.GetRight() == witnessv1.Right_RIGHT_LEASED && currentEngine(p, p.GetMirror()).GetNeedsRelease()
+}
+
 // describeDetachment returns a sentence if a serving primary reports that its mirror receives nothing, or else "".
 // That can be more recent than the mirror's own report.
 func describeDetachment(p *witnessv1.Pair) string {

@@ -82,12 +82,10 @@ func (k *sqlserverKit) configSection() string {
 	if k.h.fleet.opts.exclusiveGates() {
 		text += "      advertise: " + k.h.Gate + "\n"
 	}
-	if policy := k.h.Made.MirroringPolicy; policy != "" {
-		text += "      policy: " + policy + "\n"
-	}
 	if k.engine == "sqlserver-ag" {
 		text += k.groupSection()
 	} else {
+		text += "      policy: bounded\n" // The lab waits until a pair would survive the loss of a host.
 		text += fmt.Sprintf("      databases: [%s]\n      sets: {User: [rtcab, rtcxds], CMS: [xds]}\n",
 			strings.Join(fakeDatabases, ", "))
 	}

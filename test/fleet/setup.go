@@ -56,10 +56,8 @@ type Setup struct {
 	// MirrorSync is MariaDB's mirror_sync; "" is the default.
 	MirrorSync string
 
-	// Edition is that of a fake SQL Server, Standard or Enterprise; "" is Enterprise.
+	// Edition is that of a fake SQL Server, Standard or Enterprise; "" is Enterprise. No other field applies to one.
 	Edition string
-	// MirroringPolicy is its policy; "" is the default. No field but these two applies to SQL Server.
-	MirroringPolicy string
 }
 
 // clusterDir returns the versioned part of a cluster's paths, or "".

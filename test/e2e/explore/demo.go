@@ -58,8 +58,8 @@ var sqlServerLayouts = map[string]string{
 	"sqlserver-ag": "sales has three basic availability groups, orders one group of three databases. Every group has " +
 		"a write lease,\ntwo data replicas and a configuration-only replica on a third host (Express).",
 	"sqlserver-mirroring": "Microsoft supports mirroring on Windows only, so the hosts are laid out as there: the " +
-		"server listens on the loopback\nand the agent's exclusive gate is the fence. The agents are Linux builds.\nThey have " +
-		"policy: bounded. By default, the loss of a primary's host would wait for an operator.",
+		"server listens on the loopback\nand the agent's exclusive gate is the fence. The agents are Linux builds.\n" +
+		"They have policy: bounded. By default, the loss of a primary's host would wait for an operator.",
 }
 
 // showDemo shows the product at work: it prints what happened and when.
@@ -75,7 +75,6 @@ func showDemo(ctx context.Context, o options) (report.Verdict, error) {
 	}
 	if layout := sqlServerLayouts[o.config.Engine]; layout != "" { // Fencing a restarted instance needs namespaces.
 		t.setup, o.config.Gates, o.config.Setup.Edition = "", o.config.Engine == "sqlserver-mirroring", "Standard"
-		o.config.Setup.MirroringPolicy = "bounded"
 		fmt.Println("The servers are this project's fake, not SQL Server. sales is Standard edition, orders Enterprise.\n" +
 			layout)
 	}

@@ -172,6 +172,8 @@ func (w *pairWaiter) findObstacle() string {
 		return w.replica + " is not a replica of " + w.last.GetName()
 	case w.siteArmed && w.last.GetPolicy().GetSiteFailover().AsDuration() == 0:
 		return "site failover is off"
+	case w.armed && view.NeedsRelease(w.last):
+		return "the mirror is synchronized, but with its policy strict, the loss of the primary's host waits for an operator"
 	}
 	return ""
 }

@@ -307,3 +307,18 @@ func TestWaitPrintsWhatLasts(t *testing.T) {
 		})
 	}
 }
+
+// TestWaitForStrictMirroringEnds: no wait makes such a pair survive the loss of its primary's host.
+func TestWaitForStrictMirroringEnds(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.servePair(func() *witnessv1.Pair {
+			p := nodetest.Pair("sales")
+			for _, h := range p.GetHosts() {
+				h.Report.Engine.NeedsRelease = true
+			}
+			return p
+		})
+		c.expect("pair wait sales --armed --wait=1h", exitRefused, "policy strict")
+		c.expect("pair wait sales --serving", exitDone)
+	})
+}

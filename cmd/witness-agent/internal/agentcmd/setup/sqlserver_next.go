@@ -54,7 +54,11 @@ func (s *setup) printNextSteps(c config.Config, plan *tools.Plan, othersPending 
 	if s.mirror || plan.Secondary {
 		primary, mirror = mirror, primary // the first host becomes the primary
 	}
-	s.printLine("  %d. witnessctl pair create NAME --host %s --host %s --wait", step+1, primary, mirror)
+	wait := " --wait"
+	if plan.Mode == sqlserver.ModeMirroring && plan.Config.Policy == sqlserver.PolicyStrict {
+		wait = "" // Such a pair never reports that it would survive the loss of a host.
+	}
+	s.printLine("  %d. witnessctl pair create NAME --host %s --host %s%s", step+1, primary, mirror, wait)
 	if len(plan.Recipe) > 0 {
 		s.printLine("\n%s", tools.Script(plan))
 	}

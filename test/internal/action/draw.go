@@ -17,7 +17,7 @@ const (
 	labForm = hostsForm + " {+power|+power|+power|+power|+power|+power|{+small-disks|+small-disks|+clocks}} " +
 		"{||||+gates} {|||||+strict} {|||+timeouts} "
 	postgresForm = "+small-wal {||+debian} {||||||subscribe|subscribe|subscribe|+next-major}"
-	mariadbForm  = "{|+sync-disk|+small-relay|+sync-disk +small-relay}"
+	mariadbForm  = "{|+sync-memory|+small-relay|+sync-memory +small-relay}"
 	// demoForm lacks what needs a SQL server: routes, disks of its own and sites.
 	demoForm = "+light {|+watchdog} {|||+profile=fast|+profile=lan} {|||+lines} {|||+spare} {|+power} {|||||+strict}"
 )

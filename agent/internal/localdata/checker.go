@@ -104,10 +104,13 @@ func (c *Checker) follow(ctx context.Context, of subject, applies bool, mirror s
 // Confirm is called after each part of a handover that can take long. If a switchover's check is no longer recent, it
 // repeats the check, and fails unless that passes again.
 func (c *Checker) Confirm(ctx context.Context, peer engine.Peer) error {
+	if !peer.Switchover {
+		return nil
+	}
 	c.mu.Lock()
 	of, recent := c.subject, c.o.Clock().Sub(c.ended) < maxResultAge
 	c.mu.Unlock()
-	if !peer.Switchover || of.Check == "" || recent || c.look(ctx, of, peer.Address) {
+	if of.Check == "" || recent || c.look(ctx, of, peer.Address) {
 		return nil
 	}
 	return errors.New("the switchover was aborted, because it might discard unlogged rows or logical slots")

@@ -158,7 +158,8 @@ instances:
       # The replication role, and its password file (readable by os_user only).
       replication_user: witness_replication
       replication_passfile: ""
-      # libpq's sslmode, sslrootcert, sslcert, sslkey for these connections.
+      # Replication uses TLS, and trusts the certificate that the primary's agent sends. An sslmode here replaces that
+      # check. The keys are libpq's sslmode, sslrootcert, sslcert and sslkey.
       replication_tls: {}
       rejoin:
         # To rejoin a former primary as the mirror, the agent tries streaming, then pg_rewind, then a clone

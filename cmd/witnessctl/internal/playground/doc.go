@@ -7,6 +7,6 @@
 //   - It has its own CA and configuration, so it cannot reach another witness.
 //   - A row counts as kept only after it was read back from a host that has just accepted a write (writer.go).
 //
-// It does not cut networks or drop unsynced writes, and its hosts have a watchdog process but no kernel fence. The lab in
-// test/ has all of these.
+// It does not cut networks or drop unsynced writes, and its hosts have a watchdog process but no kernel fence. The lab
+// in test/ has all of these.
 package playground

@@ -63,7 +63,7 @@ func postgresSpec(c *postgres.Config) Spec {
 	printed.Environment = hideValues(c.Environment)
 	return Spec{
 		Name: Postgres, Section: Postgres, Config: printed, Example: deploy.AgentConfig,
-		Listen: c.Listen, Advertise: c.Advertise, DataDir: c.DataDir, OSUser: c.OSUser, ListenHosts: c.ListenHosts(),
+		Listen: c.Listen, Advertise: c.Advertise, DataDir: c.DataDir, ListenHosts: c.ListenHosts(),
 		Capabilities: Capabilities{PgBouncer: true, CallsBeforeStop: true, LoginsByAddress: true},
 		SetDefaults:  func() { *c = postgres.Default() },
 		Validate:     c.Validate,
@@ -95,7 +95,7 @@ func mariaDBSpec(c *mariadb.Config) Spec {
 	printed.Environment = hideValues(c.Environment)
 	return Spec{
 		Name: MariaDB, Section: MariaDB, Config: printed, Example: deploy.AgentExample(MariaDB),
-		Listen: c.Listen, Advertise: c.Advertise, DataDir: c.DataDir, OSUser: c.OSUser, ListenHosts: c.ListenHosts(),
+		Listen: c.Listen, Advertise: c.Advertise, DataDir: c.DataDir, ListenHosts: c.ListenHosts(),
 		Capabilities: Capabilities{CallsBeforeStop: true, LoginsByAddress: true},
 		SetDefaults:  func() { *c = mariadb.Default() },
 		Validate:     c.Validate,
@@ -150,7 +150,7 @@ func sqlServerSpec[E engine.Engine](
 	const section = "sqlserver"
 	return Spec{
 		Name: name, Section: section, Config: *c, Example: deploy.AgentExample(section),
-		Listen: c.Listen, Advertise: c.Advertise, OSUser: "mssql", // as in Microsoft's Linux packages
+		Listen: c.Listen, Advertise: c.Advertise,
 		Capabilities:  capabilities,
 		SQLServerMode: mode,
 		SetDefaults:   func() { *c = sqlserver.Default() },

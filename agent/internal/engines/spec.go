@@ -28,7 +28,6 @@ type Spec struct {
 	Listen    string // host:port for clients
 	Advertise string // host:port for the partner; "" means Listen
 	DataDir   string // "" unless the engine has a Setup
-	OSUser    string // runs the database; "" means the agent's user
 
 	ListenHosts []string // further names or addresses that have the port of Listen
 

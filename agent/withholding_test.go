@@ -228,7 +228,7 @@ func TestWithholdsWaitingSession(t *testing.T) {
 		}
 		p.changeDatabase(func(d *fakeDB) {
 			d.st.Position.Offset += 100
-			d.st.Mirror.Waiting = []hold.Session{{Port: 40000}}
+			d.st.Mirror.Waiting = []hold.Waiter{{Port: 40000, Logged: true}}
 		})
 		wantAfter(limit, 1)
 		p.changeDatabase(func(d *fakeDB) { d.st.Mirror.Waiting = nil }) // canceled

@@ -76,9 +76,11 @@ type MirrorStatus struct {
 	// does not measure it, or if there was no recent commit.
 	CommitWait time.Duration
 	// Waiting are the TCP clients whose commit waits for the mirror, also behind another's (rule R30).
-	Waiting []hold.Session
-	// CanceledWaits is true while the mirror may lack a commit whose wait for it was canceled.
-	CanceledWaits bool
+	Waiting []hold.Waiter
+	// CanceledWaits is true while the mirror may lack a commit whose wait for it was canceled. CanceledOffset, on the last
+	// branch of [State.History], then includes those commits even if History lags; 0: History includes them.
+	CanceledWaits  bool
+	CanceledOffset uint64
 }
 
 // State is the result of one health check. No field is older than the Observe call that returned it.

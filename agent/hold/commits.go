@@ -36,6 +36,7 @@ func (s *State) handleObservation(e Observation, now Instant) {
 		s.lastRunning, s.stopped = e, false
 	}
 	s.epoch.task.checked = s.epoch.task.checked || e.UpgradePending || e.Running && e.Role == RolePrimary
+	s.rows.applyObservation(&e)
 	s.trackResponsive(e)
 	s.compareWithMarks(&e, former.Running && former.Role == RolePrimary, now)
 	if e.SystemID != s.foreignID {
@@ -148,7 +149,7 @@ func (s *State) mayArm(now Instant) bool {
 	wanted := s.automatic && s.epoch.order == OrderNone && s.mirrorLeaves(now) == "" && !s.isOverridden()
 	synchronized := s.epoch.proof.synced && !s.mirrorLost() && s.engine.Refused == ""
 	leased := s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
-	safe := s.explainKnownLoss() == "" && !s.engine.Unfenced
+	safe := s.knowsOfNoLoss() && !s.engine.Unfenced
 	return wanted && synchronized && leased && safe && s.isServing(now)
 }
 

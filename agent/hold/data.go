@@ -163,6 +163,7 @@ func (s *State) markAcknowledged() {
 	point := e.Confirmed
 	if e.CanceledWaits {
 		d.canceled = e.History.End()
+		d.canceled.Offset = max(d.canceled.Offset, e.CanceledOffset)
 	}
 	if s.trustedSole() && e.Commits == CommitsAlone {
 		point = e.History.End()

@@ -2,34 +2,55 @@ package hold
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/witnessd/witnessd/internal/durability"
 )
 
-// findKnownLoss returns the text of the first warning that keeps a pair from being armed, or "".
-func findKnownLoss(warnings []Warning, role Role) string {
-	for _, w := range warnings {
+// rowChecks is what this host's own checks say about the rows that it acknowledges as a primary.
+type rowChecks struct {
+	done      bool   // a round of checks has ended since the agent started
+	knownLoss string // see updateKnownLoss
+}
+
+func (c *rowChecks) applyObservation(e *Observation) {
+	c.knownLoss = updateKnownLoss(c.knownLoss, e, RolePrimary)
+	isPending := slices.ContainsFunc(e.Warnings, func(w Warning) bool { return w.Code == "checks_pending" })
+	if e.Role != RoleNone && e.Refused == "" && !isPending {
+		c.done = true
+	}
+}
+
+// updateKnownLoss returns the text of the warning that keeps a pair from being armed while the host has that role, or
+// "". The former one stands until a check has disproved it.
+func updateKnownLoss(former string, e *Observation, role Role) string {
+	checked := e.Role != RoleNone && e.Refused == ""
+	for _, w := range e.Warnings {
 		if durability.PreventsArming(w.Code, w.Severity == SeverityCritical, role == RolePrimary) {
 			return w.Text
 		}
+		checked = checked && !durability.IsUnchecked(w.Code)
 	}
-	return ""
+	if checked {
+		return ""
+	}
+	return former
 }
 
-// losesRows reports whether this primary knows that acknowledged rows may reach no standby.
-func (s *State) losesRows() bool { return findKnownLoss(s.engine.Warnings, RolePrimary) != "" }
+// knowsOfNoLoss reports whether the primary has checked its database, and neither host has found a loss of rows.
+func (s *State) knowsOfNoLoss() bool { return s.rows.done && s.explainKnownLoss() == "" }
 
 // explainKnownLoss returns why a failover could lose acknowledged rows although commits wait for the mirror, or "". The
 // pair is exposed meanwhile (rule R8), because the record outlasts a leader and a host, and a warning does not.
 func (s *State) explainKnownLoss() string {
-	if !s.runsAsPrimary() {
+	const format = "a failover could lose rows: %s: %s"
+	switch {
+	case !s.runsAsPrimary():
 		return ""
-	}
-	if text := findKnownLoss(s.engine.Warnings, RolePrimary); text != "" {
-		return fmt.Sprintf("a failover could lose rows: %s: %s", s.Self, text)
-	}
-	if s.peer.knownLoss != "" {
-		return fmt.Sprintf("a failover could lose rows: %s: %s", s.File.Mirror, s.peer.knownLoss)
+	case s.rows.knownLoss != "":
+		return fmt.Sprintf(format, s.Self, s.rows.knownLoss)
+	case s.peer.knownLoss != "":
+		return fmt.Sprintf(format, s.File.Mirror, s.peer.knownLoss)
 	}
 	return ""
 }

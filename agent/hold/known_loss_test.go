@@ -7,6 +7,25 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
+func warns(codes ...string) func(*hold.Observation) {
+	return func(e *hold.Observation) {
+		e.Warnings = nil
+		for _, code := range codes {
+			e.Warnings = append(e.Warnings, hold.Warning{Code: code, Severity: hold.SeverityCritical, Text: code})
+		}
+	}
+}
+
+// TestKnownLossOutlastsFailedCheck: the warning is gone only because its query has failed.
+func TestKnownLossOutlastsFailedCheck(t *testing.T) {
+	a := armablePrimary(t)
+	a.observeEngine(warns("binlog_filter"))
+	a.observeEngine(warns("settings_unknown"))
+	if a.report().Request == hold.RequestArm {
+		t.Error("it asks to arm without a check")
+	}
+}
+
 func TestKnownLossKeepsPairExposed(t *testing.T) {
 	const critical, notice = hold.SeverityCritical, hold.SeverityNotice
 	for _, c := range []struct {

@@ -109,9 +109,7 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	s.peer.role, s.peer.promotable, s.peer.epoch = msg.Engine.Role, msg.Engine.Promotable, msg.Epoch
 	s.peer.notReady = slices.ContainsFunc(msg.Engine.Warnings, failsPromotion)
 	s.peer.damaged = slices.ContainsFunc(msg.Engine.Warnings, func(w Warning) bool { return w.Code == "standby_damaged" })
-	if msg.Engine.Role != RoleNone { // A stopped database has no warnings, but is none the better.
-		s.peer.knownLoss = findKnownLoss(msg.Engine.Warnings, RoleMirror)
-	}
+	s.peer.knownLoss = updateKnownLoss(s.peer.knownLoss, &msg.Engine, RoleMirror)
 	s.peer.plans, s.peer.health = plansOf(msg), msg.Health
 	s.notePartnerDisk(msg.Health.Disk, now)
 	if msg.Engine.Following {

@@ -167,7 +167,7 @@ func (s *State) updateSiteRequest(now Instant, o *out) {
 	switch {
 	case !s.isPrimary() || !s.haveRecord:
 		site.request = SiteRequestNone
-	case s.needsSiteLease() && (site.expired || now >= s.siteDisarmDue() || s.losesRows()):
+	case s.needsSiteLease() && (site.expired || now >= s.siteDisarmDue() || s.rows.knownLoss != ""):
 		site.request = SiteRequestDisarm
 	case s.needsSiteLease():
 		// A request stands until the record answers it.
@@ -184,7 +184,7 @@ func (s *State) updateSiteRequest(now Instant, o *out) {
 func (s *State) mayArmSite(now Instant) bool {
 	leased := s.site.granter != "" && s.site.lease.Sub(now) > s.siteLeaseLength()*3/4
 	settled := s.epoch.order == OrderNone && s.epoch.request == RequestNone && !s.isLeaving() && !s.isOverridden()
-	return leased && settled && s.isServing(now) && !s.losesRows()
+	return leased && settled && s.isServing(now) && s.rows == rowChecks{done: true}
 }
 
 // siteLeaseWanted returns the host that is asked for a site lease, or "".

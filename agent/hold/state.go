@@ -73,6 +73,7 @@ type State struct {
 	primaryRebooted bool
 	hung            hungState
 	data            dataState
+	rows            rowChecks
 
 	// The running operation, and the one that failed last.
 	op              Op
@@ -139,7 +140,7 @@ type peerState struct {
 	promotable   bool   // its database can be promoted
 	notReady     bool   // the dry run of its promotion fails
 	damaged      bool   // its copy has failed its check
-	knownLoss    string // as a standby, it has last reported this warning; see findKnownLoss
+	knownLoss    string // as a standby, it has last reported this warning; see updateKnownLoss
 	lacksWitness bool   // WitnessUnreachable; only responses carry it
 	plans        peerPlans
 	health       hosthealth.Verdict

@@ -209,9 +209,11 @@ type Observation struct {
 	// MirrorBacklog is how many bytes the mirror has not confirmed, for display; 0: none or unknown.
 	MirrorBacklog uint64
 	// Waiting are the TCP clients whose commit waits for the mirror.
-	Waiting []Session
-	// CanceledWaits is set while the mirror may lack a commit whose wait for it was canceled.
-	CanceledWaits bool
+	Waiting []Waiter
+	// CanceledWaits is set while the mirror may lack a commit whose wait for it was canceled. CanceledOffset, on the last
+	// branch of History, then includes those commits even if History lags; 0: History includes them.
+	CanceledWaits  bool
+	CanceledOffset uint64
 	// AnswersWithheld is set while the agent withholds the database's answers to clients (rule R30).
 	AnswersWithheld bool
 	// Unfenced is set while the host's fences would not keep it from accepting writes beside a new primary.

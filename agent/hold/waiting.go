@@ -15,6 +15,13 @@ type Session struct {
 	Port uint16
 }
 
+// Waiter is a session that waits for the mirror.
+type Waiter struct {
+	Session
+	// Logged is set if the observed position is known to include its commit. Otherwise it may wait behind another's.
+	Logged bool
+}
+
 // Sessions is a set of sessions.
 type Sessions map[Session]struct{}
 
@@ -38,9 +45,9 @@ type SessionWithholder struct {
 	began    Instant // of the last health check that was used
 }
 
-// withheldSession is a session and the position that includes its commit.
+// withheldSession is a session as it was last seen waiting, and the position that the mirror must confirm for it.
 type withheldSession struct {
-	Session
+	Waiter
 	position uint64
 }
 
@@ -97,18 +104,22 @@ func (w *SessionWithholder) applyObservation(e *Observation) (changed bool) {
 		return false
 	}
 
-	unlisted := Sessions{} // the sessions that wait and are not withheld yet
-	for _, session := range e.Waiting {
-		unlisted[session] = struct{}{}
+	unlisted := map[Session]Waiter{} // the sessions that wait and are not withheld yet
+	for _, waiter := range e.Waiting {
+		unlisted[waiter.Session] = waiter
 	}
 	var kept []withheldSession
 	for _, session := range w.withheld {
-		_, waits := unlisted[session.Session]
+		waiter, waits := unlisted[session.Session]
 		delete(unlisted, session.Session)
+		if !waits && !session.Logged { // It may have committed since the last health check.
+			session.Logged, session.position = true, e.Position
+		}
 		switch {
+		case waits && (!session.Logged || confirmed >= session.position): // the latter: its next commit, in a pipeline
+			session = withheldSession{waiter, e.Position}
 		case confirmed < session.position:
-		case waits || e.CanceledWaits:
-			// It may have a later commit, as in a pipeline or behind a group commit. Nothing tells whose wait was canceled.
+		case e.CanceledWaits: // It may have a later commit, and nothing tells whose wait was canceled.
 			session.position = e.Position
 		default:
 			changed = true
@@ -116,9 +127,9 @@ func (w *SessionWithholder) applyObservation(e *Observation) (changed bool) {
 		}
 		kept = append(kept, session)
 	}
-	for _, session := range e.Waiting {
-		if _, isNew := unlisted[session]; isNew && stalled {
-			kept = append(kept, withheldSession{session, e.Position})
+	for _, waiter := range e.Waiting {
+		if _, isNew := unlisted[waiter.Session]; isNew && stalled {
+			kept = append(kept, withheldSession{waiter, e.Position})
 			changed = true
 		}
 	}

@@ -29,7 +29,7 @@ func (s *sessionTest) decide() bool {
 
 func commitWaits(e *hold.Observation) {
 	e.Position += 10
-	e.Waiting = []hold.Session{{Port: 40000}}
+	e.Waiting = []hold.Waiter{{Port: 40000, Logged: true}}
 }
 
 func waitEnds(e *hold.Observation) { e.Waiting = nil }
@@ -51,6 +51,19 @@ func TestHealthyMirrorWithholdsNoSession(t *testing.T) {
 		if s.check(mirrorAttached, commitWaits) { // Every check sees a commit in flight.
 			t.Fatal("withheld")
 		}
+	}
+}
+
+// TestSessionBehindLock: the mirror confirms the commit that held the lock, but not the one that waited for it.
+func TestSessionBehindLock(t *testing.T) {
+	s := &sessionTest{agent: leasedPrimary(t)}
+	s.decide()
+	s.check(commitWaits, func(e *hold.Observation) { e.Waiting[0].Logged = false })
+	s.check()
+	first := s.engine.Position
+	s.check(commitWaits)
+	if !s.check(waitEnds, func(e *hold.Observation) { e.MirrorFlushed = first }) || s.check(mirrorAttached) {
+		t.Error("the session is not withheld exactly until the mirror has its own commit")
 	}
 }
 

@@ -226,6 +226,7 @@ func (q *checklist) checkSwitchover(r Record, w Watch, now Instant) {
 	q.require(m.Report.Engine.Promotable, "mirror can be promoted", ReasonNotPromotable, func() string {
 		return fmt.Sprintf("%s %s", r.Mirror, promotableText(*m))
 	})
+	q.checkKnownLoss(&r, &w) // The promotion would be refused after the primary has stopped.
 	q.checksPass(r, w.withoutSymptoms(r, now), now, "switchover checks pass",
 		func(e Engine) string { return e.SwitchoverBlocked })
 	q.noCriticalWarning(r, w, now)

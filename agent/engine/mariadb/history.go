@@ -139,6 +139,9 @@ func (e *Engine) observePrimaryHistory(
 	state.Mirror.Confirmed = s.confirmed
 	end := logged[binlog.Source{Server: term}]
 	s.reached = max(s.reached, end)
+	if state.Mirror.CanceledWaits {
+		state.Mirror.CanceledOffset = end // The proof that it is on disk may never come while other commits wait.
+	}
 	state.History = s.synced.PrimaryLineage(term, s.synced.HasAll(own.End()) && end == s.reached)
 	return nil
 }

@@ -97,13 +97,13 @@ func (e *Engine) observeKilledWaits(
 
 // listWaitingSessions returns the TCP clients whose commit waits for the mirror. Only the leader of a group commit shows
 // that, but its followers succeed with it, and the groups behind it wait too.
-func listWaitingSessions(all []sqlconn.Row) (sessions []hold.Session) {
+func listWaitingSessions(all []sqlconn.Row) (sessions []hold.Waiter) {
 	if !slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror) {
 		return nil
 	}
 	for _, row := range all {
 		if session, ok := engine.ParseSession(row["host"]); ok && (row.WaitsForMirror() || row.MayFollowGroupCommit()) {
-			sessions = append(sessions, session)
+			sessions = append(sessions, hold.Waiter{Session: session})
 		}
 	}
 	return sessions

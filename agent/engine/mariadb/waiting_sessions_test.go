@@ -35,7 +35,9 @@ func TestWaitingSessions(t *testing.T) {
 	}
 	a.awaitState("all wait", func(s engine.State) bool { return len(s.Mirror.Waiting) == 1+len(followers) })
 	a.mustExec("kill query " + a.findSession(sqlconn.Row.WaitsForMirror))
-	a.awaitState("reports the canceled wait", func(s engine.State) bool { return s.Mirror.CanceledWaits })
+	a.awaitState("reports the canceled wait", func(s engine.State) bool {
+		return s.Mirror.CanceledWaits && s.Mirror.CanceledOffset > s.Mirror.Confirmed.Offset
+	})
 	b.mustExec("start slave io_thread")
 	a.awaitState("the mirror has all", func(s engine.State) bool {
 		return len(s.Mirror.Waiting) == 0 && !s.Mirror.CanceledWaits

@@ -14,14 +14,15 @@ import (
 //
 // It includes the clients that wait for a row's lock. When the commit that holds it is canceled, they commit at once,
 // and their own timeouts expire before a health check could see that.
-const waitingSQL = `(select string_agg(host(client_addr) || ':' || client_port, ' ') from pg_stat_get_activity(null)
-	where wait_event in ('SyncRep', 'transactionid', 'tuple') and client_port > 0)`
+const waitingSQL = `(select string_agg(wait_event || '=' || host(client_addr) || ':' || client_port, ' ')
+	from pg_stat_get_activity(null) where wait_event in ('SyncRep', 'transactionid', 'tuple') and client_port > 0)`
 
 // parseWaitingSessions reads the result of waitingSQL.
-func parseWaitingSessions(list string) (sessions []hold.Session) {
-	for client := range strings.FieldsSeq(list) {
+func parseWaitingSessions(list string) (sessions []hold.Waiter) {
+	for entry := range strings.FieldsSeq(list) {
+		event, client, _ := strings.Cut(entry, "=")
 		if session, ok := engine.ParseSession(client); ok {
-			sessions = append(sessions, session)
+			sessions = append(sessions, hold.Waiter{Session: session, Logged: event == "SyncRep"})
 		}
 	}
 	return sessions

@@ -224,7 +224,8 @@ func toObservation(st engine.State, began hold.Instant) hold.Observation {
 	}
 	e.Warnings, e.Warning, e.OnlyKept = engineWarnings(st), "", false
 	e.CommitWait, e.MirrorReceiving, e.MirrorBacklog = st.Mirror.CommitWait, st.Mirror.Receiving, st.Mirror.Backlog
-	e.Waiting, e.CanceledWaits = st.Mirror.Waiting, st.Mirror.CanceledWaits
+	e.Waiting = st.Mirror.Waiting
+	e.CanceledWaits, e.CanceledOffset = st.Mirror.CanceledWaits, st.Mirror.CanceledOffset
 	e.Databases = slices.Clone(st.Databases)
 	for n := range e.Databases {
 		e.Databases[n].Detail = engine.OneLine(e.Databases[n].Detail)

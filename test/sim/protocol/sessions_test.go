@@ -19,11 +19,11 @@ type sessionFence struct {
 	answer     int // the canceled write whose success is withheld; 0: none
 }
 
-func (d *database) listWaiting() []hold.Session {
+func (d *database) listWaiting() []hold.Waiter {
 	if !d.held || d.done >= len(d.log) || d.log[len(d.log)-1] == d.canceled {
 		return nil
 	}
-	return []hold.Session{{Port: 1}}
+	return []hold.Waiter{{Port: 1, Logged: true}}
 }
 
 func (d *database) hasCanceledWaits() bool {

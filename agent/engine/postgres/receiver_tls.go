@@ -23,33 +23,43 @@ const reconnectTimeout = time.Second
 func (e *Engine) updateReceiverTLS(ctx context.Context, peer engine.Peer) error {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, reconnectTimeout))
 	defer cancel()
-	receiver := e.currentReceiver()
 	r := e.lastRun()
-	if receiver == "" || r == nil || !r.Alive() || !r.Governed() {
+	if r == nil || !r.Alive() || !r.Governed() {
 		return nil
 	}
-	conninfo, err := e.inst.ReceiverConninfo(ctx, peer.Address, receiver)
-	if err != nil {
-		return err
-	}
-	isOutdated := func(ctx context.Context, session *instance.Session) bool {
-		rows, err := session.Query(ctx, r,
-			"select current_setting('primary_conninfo') where pg_is_in_recovery() and "+isStreamingSQL)
-		return err == nil && len(rows) == 1 && rows[0].Text(0) != conninfo && instance.SameUpstream(rows[0].Text(0), conninfo)
-	}
-	if !isOutdated(ctx, e.warningConn) {
+	if e.findNewConninfo(ctx, r, e.warningConn, peer) == "" {
 		return nil
 	}
 	if err := e.awaitReceivedWAL(ctx, r); err != nil {
 		return err
 	}
 	return e.runExclusive(ctx, "reconnect to "+peer.Host, func(ctx context.Context) error {
-		if !isOutdated(ctx, e.actionConn) { // Another call may have changed the role meanwhile.
+		conninfo := e.findNewConninfo(ctx, r, e.actionConn, peer) // Another call may have changed the role meanwhile.
+		if conninfo == "" {
 			return nil
 		}
 		e.log.InfoContext(ctx, "reconnecting to the primary with new TLS settings", slog.String("primary", peer.Host))
-		return e.applySettings(ctx, r, pgconf.RunSettings{Commits: pgconf.HeldForNobody, Upstream: conninfo, Slot: receiver})
+		s := pgconf.RunSettings{Commits: pgconf.HeldForNobody, Upstream: conninfo, Slot: e.currentReceiver()}
+		return e.applySettings(ctx, r, s)
 	})
+}
+
+// findNewConninfo returns the primary_conninfo that a standby should have, if it is seen to stream from peer with other
+// TLS parameters. Otherwise it returns "".
+func (e *Engine) findNewConninfo(
+	ctx context.Context, r *postmaster.Run, session *instance.Session, peer engine.Peer,
+) string {
+	const sql = "select current_setting('primary_conninfo') where pg_is_in_recovery() and " + isStreamingSQL
+	rows, err := session.Query(ctx, r, sql)
+	if err != nil || len(rows) == 0 {
+		return ""
+	}
+	current := rows[0].Text(0)
+	wanted, err := e.inst.ReceiverConninfo(ctx, peer.Address, e.currentReceiver())
+	if err != nil || wanted == current || !instance.SameUpstream(current, wanted) {
+		return ""
+	}
+	return wanted
 }
 
 // awaitReceivedWAL waits until the standby has replayed the WAL that it has now. PostgreSQL restarts the WAL receiver

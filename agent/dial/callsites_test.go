@@ -45,6 +45,7 @@ var exemptions = map[string]string{
 	"agent/engine/sqlserver.connector":                               "its sockets come from its dialer",
 	"agent/fence.netRules.runSelfTest":                               "plays a client that the fence must cut off",
 	"agent/gate.dialTCP":                                             "is for clients, so it must end with the lease",
+	"agent/gate.dialWithoutLoopbackSource":                           "is for clients, so it must end with the lease",
 	"agent/engine/postgres/internal/drilltable.Client":               "plays a client that the fence must cut off",
 	"agent/engine/demo.drillClient":                                  "plays a client that the fence must cut off",
 	"agent/engine/postgres.dialUnix":                                 "a Unix socket",

@@ -54,7 +54,9 @@ func fillFields(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for _, field := range v.Fields() {
-			fillFields(field)
+			if field.CanSet() { // not the inside of an address
+				fillFields(field)
+			}
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
@@ -72,7 +74,7 @@ func fillFields(v reflect.Value) {
 		v.SetInt(1)
 	case reflect.Float32:
 		v.SetFloat(1)
-	case reflect.Uint8, reflect.Uint32, reflect.Uint64:
+	case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		v.SetUint(1)
 	default:
 		panic("a kind of field that this test does not know: " + v.Kind().String())
@@ -136,7 +138,8 @@ func onlyHere(field string) bool {
 		field == "Engine.UpgradePending" ||
 		field == "Engine.Flushing" ||
 		field == "Engine.MirrorReceiving" || field == "Engine.MirrorBacklog" || field == "Engine.AnswersWithheld" ||
-		field == "Engine.Unfenced" ||
+		field == "Engine.Unfenced" || field == "Engine.Waiting" ||
+		field == "Engine.CanceledWaits" || field == "Engine.CanceledOffset" || // which are in Marks
 		strings.HasPrefix(field, "Engine.Confirmed.") || field == "Engine.UsedTimeline" || // which are in Marks
 		field == "Calm" || field == "Engine.Refused" // which is in the warning, too
 }

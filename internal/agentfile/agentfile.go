@@ -12,9 +12,6 @@ const (
 	// Lock keeps a second agent from using the directory.
 	// If lost: A second agent can start beside the running one.
 	Lock = "lock"
-	// GuardLock does the same for the watchdog process on Windows.
-	// If lost: A second watchdog process can start.
-	GuardLock = "guard.lock"
 	// Duplicate marks a cloned machine.
 	// If lost: The clone may be taken for the host.
 	Duplicate = "duplicate"

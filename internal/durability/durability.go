@@ -76,7 +76,7 @@ var unchecked = []string{
 // harmless lists the critical warnings that concern something other than the rows of the next failover. Any other
 // critical warning, also one from a later release, counts as Unreplicated.
 var harmless = []string{
-	"agent_unreachable", "fence_fallback", "primary_hook_failed", "virtual_ip_failed",
+	"agent_unreachable", "primary_hook_failed", "virtual_ip_failed",
 	"cpu_steal", "disk_hung", "disk_slow", "link_lossy",
 	"mirror_unreachable", "state_dir_hung", "state_dir_unwritable",
 	"clients_locked_out", "logical_slot_not_synchronized", "logical_slots_not_held", "login_failed", "other_manager",

@@ -86,6 +86,9 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if err := e.inst.RemoveCertificates(); err != nil {
+			return fmt.Errorf("remove the agent's certificate: %w", err)
+		}
 		e.inst.StartAtBoot(ctx)
 		e.warnOfNextStart(ctx, r)
 		e.log.InfoContext(ctx, "the agent no longer manages the server", slog.Bool("running", r != nil))

@@ -24,9 +24,9 @@ func (s *setup) explainPolicy(plan *tools.Plan) {
 			"  on both hosts.")
 		return
 	}
-	s.printLine("policy: strict. SQL Server can commit without its mirror, so if the primary's host is lost, writes stop\n" +
-		"  until it returns or you force a failover. To fail over automatically, and risk the commits of the lease\n" +
-		"  plus 0.5 s (3.5 s by default), pass --policy bounded or set policy: bounded on both hosts.")
+	s.printLine("policy: strict. SQL Server can commit without its mirror, so if the primary's host is lost, writes\n" +
+		"  stop until it returns or you force a failover. To fail over automatically, and risk the commits of the\n" +
+		"  lease plus 0.5 s (3.5 s by default), pass --policy bounded or set policy: bounded on both hosts.")
 }
 
 // printNextSteps prints the administrator's remaining steps for SQL Server, in order.

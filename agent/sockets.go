@@ -41,6 +41,7 @@ func (a *Agent) openGates(ctx context.Context) error {
 			return fmt.Errorf("listen for clients of instance %s on %s (gate.listen): %w", i.name, address, err)
 		}
 		proxy := i.routes.OpenGate(ctx, &i.state, a.sockets, a.reg)
+		a.background.Go(func() { i.routes.WatchGateLogins(ctx) })
 		a.background.Go(func() { a.exitOnError(ctx, "gate of "+i.name, proxy.Serve(ctx, listener)) })
 	}
 	return nil

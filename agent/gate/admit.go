@@ -24,6 +24,7 @@ const (
 	refusedFull    = "full"
 	refusedAddress = "address"
 	refusedHeader  = "header"
+	refusedLogin   = "login"    // see ErrLendsLogin
 	refusedNoRoute = "no_route" // no primary within Options.Wait
 	clientGone     = "gone"     // the client disconnected while waiting
 )
@@ -110,6 +111,9 @@ func (g *Gate) connectClient(ctx context.Context, n pendingClient) (p *relay, re
 			if err == nil {
 				return p, ""
 			}
+			if errors.Is(err, ErrLendsLogin) {
+				return nil, refusedLogin
+			}
 			again = time.After(pause)
 			pause = min(2*pause, maxDialDelay)
 		}
@@ -154,6 +158,9 @@ func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*rela
 	} else {
 		address = w.partner
 		server, err = g.o.Dial(ctx, address)
+	}
+	if errors.Is(err, ErrLendsLogin) {
+		return nil, err
 	}
 	if err != nil {
 		if ctx.Err() == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {

@@ -36,6 +36,9 @@ type Options struct {
 	// HostAddresses returns the addresses that this host advertises, without blocking. The database sees one of them
 	// instead of loopback when the client is on another machine. It is nil if no login depends on the address.
 	HostAddresses func() []netip.Addr
+	// CheckSource, if set beside HostAddresses, is called before the gate connects from source for a client on another
+	// machine. ErrLendsLogin refuses the client, and any other error makes it wait.
+	CheckSource func(ctx context.Context, source, client netip.Addr) error
 	// Clock reads the host's boot-time clock. It is called before every transfer, from several goroutines.
 	Clock func() hold.Instant
 	// Logger receives refusals and lease expiries. It may be nil.

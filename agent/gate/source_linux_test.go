@@ -3,11 +3,16 @@ package gate
 import (
 	"bufio"
 	"bytes"
+	"cmp"
+	"context"
 	"net"
 	"net/netip"
 	"testing"
+	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"github.com/witnessd/witnessd/agent/hold"
 )
 
 // addressedConn is a connection that has only its two addresses.
@@ -73,6 +78,47 @@ func TestRemoteClientNeverComesFromLoopback(t *testing.T) {
 				t.Errorf("the database sees %q (%v), want %q", got, err, c.want)
 			}
 		})
+	}
+}
+
+// A client that would borrow a login is refused at once, and the database sees no connection.
+func TestLentLoginIsRefused(t *testing.T) {
+	const remote, partner = "203.0.113.7", "203.0.113.2"
+	database, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP(cmp.Or(findHostAddress(t), "127.0.0.1"))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer database.Close()
+	own := ipOf(database.Addr())
+	if own.IsLoopback() {
+		return // Without another address, no remote client is ever connected.
+	}
+	for _, c := range []struct{ peer, named, want string }{
+		{remote, remote, remote}, {partner, remote, remote}, {partner, "127.0.0.1", partner},
+	} {
+		var source, client netip.Addr
+		g := New(Options{
+			Database: database.Addr().String(), Wait: time.Minute, HostAddresses: func() []netip.Addr { return nil },
+			CheckSource: func(_ context.Context, from, of netip.Addr) error {
+				source, client = from, of
+				return ErrLendsLogin
+			},
+			Clock: func() hold.Instant { return 0 },
+		})
+		g.Route(Route{Local: true, Endless: true})
+		_, reason := g.connectClient(t.Context(), pendingClient{
+			conn: addressedConn{local: own.String(), remote: c.peer}, client: tcpAddr(c.named),
+		})
+		if reason != refusedLogin || source != own || client.String() != c.want {
+			t.Errorf("%+v: refused for %q, after a check of %s for %s", c, reason, source, client)
+		}
+	}
+	if err := database.SetDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
+		t.Fatal(err)
+	}
+	if conn, err := database.Accept(); err == nil {
+		conn.Close()
+		t.Error("the gate has connected to the database")
 	}
 }
 

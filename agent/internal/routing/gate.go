@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/systemd"
@@ -32,10 +33,19 @@ func (r *Router) OpenGate(
 	if sockets.CheckStore() == nil {
 		r.gate.keepSessions = func(file *os.File) error { return sockets.KeepSessions(listen, file) }
 	}
+	r.gate.database, _ = r.o.Engine.(engine.OpenLoginLister)
 	proxy := r.gate.openGate(r.o.Config, r.o.Clock, r.o.Log, reg)
 	r.inheritSessions(ctx, sockets.InheritedSessions(listen))
 	r.routeClients(s, hold.Status{}, r.o.Clock()) // the partner's gate must be recognized in the listener's queue
 	return proxy
+}
+
+// WatchGateLogins must run beside the gate's Serve method, on a goroutine of its own. It polls the database's logins
+// that need no password, until ctx ends.
+func (r *Router) WatchGateLogins(ctx context.Context) {
+	if r.gate.logins != nil {
+		r.gate.logins.watchLogins(ctx)
+	}
 }
 
 // ClearGate cuts the gate's clients. It is safe for concurrent use.

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/resolver"
@@ -23,6 +24,9 @@ type gateRouter struct {
 	proxy   *gate.Gate // nil if none
 	address string     // where the partner's gate connects; empty if none
 	partner string     // the gate to which clients were last routed; empty if none
+
+	database engine.OpenLoginLister // nil if the engine has no such logins
+	logins   *loginGuard            // nil if the gate lends no address
 
 	keepSessions func(*os.File) error // nil if sessions end with the process
 	formerHosts  []netip.Addr         // the other hosts' gates, as the previous agent process knew them
@@ -50,6 +54,10 @@ func (r *gateRouter) openGate(
 	if spec := c.Spec(); spec.LoginsByAddress {
 		host, _ := resolver.SplitHostPort(cmp.Or(spec.Advertise, spec.Listen))
 		options.HostAddresses = func() []netip.Addr { return r.dns.Addresses(host) }
+		if r.database != nil && !c.Gate.ProxyProtocol {
+			r.logins = newLoginGuard(r.database, options.HostAddresses)
+			options.CheckSource = r.logins.checkSource
+		}
 	}
 	r.proxy = gate.New(options)
 	return r.proxy

@@ -11,7 +11,8 @@ import (
 
 // FindRisks returns why clients may not reach the primary.
 func (r *Router) FindRisks(s *hold.State, st hold.Status) []warning.Finding {
-	return slices.Concat(r.hooks.checkPrimaryHooks(st), r.vip.checkAddresses(), r.checkPoolers(s, st))
+	return slices.Concat(r.hooks.checkPrimaryHooks(st), r.vip.checkAddresses(), r.checkPoolers(s, st),
+		r.gate.logins.checkLogins())
 }
 
 // checkPrimaryHooks finds that the hooks which may route clients to a primary have not all succeeded.

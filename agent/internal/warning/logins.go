@@ -5,6 +5,8 @@ var (
 	PartnerBusy = agent.declare("partner_busy", warning,
 		"the partner has no connection or WAL sender left for a new replication login").
 		vary("if that is the mirror", warning|noSwitchover)
+	GateRefusesClients = agent.declare("gate_refuses_clients", warning,
+		"a `pg_hba.conf` rule or a MariaDB account needs no password from the address that the gate connects from")
 
 	LockedOut = postgres.declare("login_refused", critical|notReady|noSwitchover|noRestart,
 		"a `pg_hba.conf` rule, a password or the role's attributes reject the agent's login")

@@ -29,7 +29,7 @@ var pure = []string{
 
 var pureStd = []string{
 	"cmp", "errors", "fmt", "iter", "maps", "math", "slices", "strconv", "strings", "time", "unicode", "unicode/utf8",
-	"hash/crc32",
+	"hash/crc32", "net/netip",
 }
 
 // A ban forbids a dependency, direct or not. "dir/..." matches dir and everything below it. Test support is exempt.

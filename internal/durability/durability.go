@@ -53,8 +53,8 @@ var (
 	}
 	lostOnMirror = []string{
 		"standby_damaged", "definitions_differ", "replication_filter",
-		"database_not_joined", "database_not_mirrored", "database_suspended", "databases_split", "group_left_behind",
-		"group_missing", "group_unsupported", "session_suspended",
+		"database_not_joined", "database_not_mirrored", "database_suspended", "group_left_behind", "group_missing",
+		"group_unsupported", "session_suspended",
 	}
 	// unprovedOnMirror are not critical, because they only say that the mirror is not known to have every row.
 	unprovedOnMirror = []string{"definitions_unchecked", "filter_record_failed"}

@@ -28,6 +28,10 @@ var notCarried = map[string]string{
 	"Engine.Risk":             "only the condition depends on it",
 	"Engine.RejoinBlocked":    "it only refuses drills and reclones; unit tests of pair cover that",
 	"Engine.ReconnectBlocked": "it only refuses a restart in place; a unit test of pair covers that",
+	"LocalData":               "no simulated database has any; unit tests of pair cover the refusals",
+	"Engine.TablesLeft":       "likewise",
+	"Engine.SlotsLeft":        "likewise",
+	"Engine.SlotsMissing":     "likewise",
 	"Shown":                   "package pair never reads it",
 }
 
@@ -38,7 +42,7 @@ func TestReportCarriesEveryField(t *testing.T) {
 	var full hold.Report
 	fill(reflect.ValueOf(&from).Elem())
 	fill(reflect.ValueOf(&full).Elem())
-	for _, code := range []string{"commits_unchecked", "replication_filter", "checks_stale"} {
+	for _, code := range []string{"commits_unchecked", "replication_filter", "binlog_filter", "checks_stale"} {
 		full.Engine.Warnings = append(full.Engine.Warnings, hold.Warning{Code: code, Text: code, Severity: hold.SeverityCritical})
 	}
 	full.Engine.Role, full.Engine.Commits = hold.RolePrimary, hold.CommitsHeld

@@ -106,6 +106,7 @@ var ignoredFields = map[string]bool{
 	"Report.Urgent":                  true, // no host announces a long interval here
 	// Only the condition reads these.
 	"Watch.epochSince": true, "Policy.Sites": true,
+	observationType + ".Waiting": true, // no wait is canceled here
 	// No check fails here.
 	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
 	"Engine.RejoinBlocked": true, "Engine.Durability": true, lastReportType + ".durability": true,

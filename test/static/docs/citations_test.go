@@ -17,6 +17,9 @@ var foreignWords = []string{
 	"summarize_wal", "innodb_buffer_pool_dump_pct", "--chunk-time 0.1", "--tc-heuristic-recover",
 }
 
+// removedWords are no longer in the product. Only the changelog may cite them.
+var removedWords = []string{"fence_level_chosen", "--addresses", "would_found_second_witness"}
+
 func TestCitations(t *testing.T) {
 	x := buildIndex(t)
 	for _, name := range slices.Sorted(maps.Keys(x.files)) {
@@ -30,7 +33,9 @@ func TestCitations(t *testing.T) {
 		}
 		if path.Ext(name) == ".md" && !strings.HasPrefix(name, "test/") {
 			for _, missing := range x.checkPage(name, x.files[name]) {
-				t.Errorf("%s: no %s", name, missing)
+				if name != "CHANGELOG.md" || !slices.Contains(removedWords, strings.TrimPrefix(missing, "identifier ")) {
+					t.Errorf("%s: no %s", name, missing)
+				}
 			}
 		}
 	}

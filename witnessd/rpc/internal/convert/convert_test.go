@@ -176,6 +176,7 @@ func TestReports(t *testing.T) {
 		&witnessv1.Warning{Code: "commits_unchecked"}, &witnessv1.Warning{Code: "replication_login_refused"},
 		&witnessv1.Warning{Code: "unlogged_tables"}, &witnessv1.Warning{Code: "logical_slots"},
 		&witnessv1.Warning{Code: "logical_slot_not_synchronized", Severity: witnessv1.Severity_SEVERITY_CRITICAL},
+		&witnessv1.Warning{Code: "database_suspended", Severity: witnessv1.Severity_SEVERITY_CRITICAL},
 		&witnessv1.Warning{Code: "checks_stale", Severity: witnessv1.Severity_SEVERITY_CRITICAL})
 	sent.Risks.Warnings = sent.GetRisks().GetWarnings()[:1]
 	sent.Risks.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL

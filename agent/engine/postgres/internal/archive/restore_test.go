@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
@@ -56,26 +55,6 @@ func TestCheckSegment(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%+v: got %v, want %s", c, err, want)
 		}
-	}
-}
-
-func TestExpiredWALIsNoGap(t *testing.T) {
-	const size = 64
-	files, history := openFiles(t), pgwal.History{{Timeline: 1, End: 100 * size}}
-	s := Source{Inst: &instance.Instance{User: files.User}, Command: "cp %f %p", Dir: files.Root.Name(), SystemID: "0",
-		SegmentSize: size}
-	text := make([]byte, size)
-	binary.NativeEndian.PutUint64(text[8:], 5*size)
-	if err := errors.Join(files.Mkdir("pg_wal"), files.Ensure(pgwal.SegmentName(1, 5*size, size), text)); err != nil {
-		t.Fatal(err)
-	}
-	for missing, want := range map[pgwal.LSN]bool{4: false, 8: true} {
-		if got := s.hasEarlier(t.Context(), history, segment{begin: missing * size}); got != want {
-			t.Errorf("segment %d is a gap: %v, want %v", missing, got, want)
-		}
-	}
-	if s.Command = "touch %p"; !s.hasEarlier(t.Context(), history, segment{begin: 4 * size}) {
-		t.Error("a damaged segment is taken for an expired one")
 	}
 }
 

@@ -25,6 +25,7 @@ type Server interface {
 	engine.DirLister
 	engine.Driller
 	engine.LocalDataLister
+	engine.OpenLoginLister
 	engine.PairAware
 	engine.PasswordProvider
 	engine.Placer

@@ -63,7 +63,7 @@ linters:
           list-mode: strict
           files: ["${config-path}/witnessd/pair/*.go", "${config-path}/agent/hold/*.go", "!$test"]
           allow: [cmp$, errors$, fmt$, iter$, maps$, math$, slices$, strconv$, strings$, time$, unicode$, unicode/utf8$,
-            hash/crc32$, github.com/witnessd/witnessd/internal/window$,
+            hash/crc32$, net/netip$, github.com/witnessd/witnessd/internal/window$,
             github.com/witnessd/witnessd/internal/reporting$, github.com/witnessd/witnessd/internal/task$,
             github.com/witnessd/witnessd/internal/timing$, github.com/witnessd/witnessd/internal/lineage$,
             github.com/witnessd/witnessd/internal/advice$, github.com/witnessd/witnessd/internal/durability$,

@@ -73,7 +73,8 @@ func parseOpenSet(name string) (Shown, bool) {
 
 // parseSet parses the name of any set of an instance.
 func parseSet(name string) (instance string, port uint16, ok bool) {
-	for _, prefix := range []string{openPrefix, readsPrefix, awayPrefix, sessionsPrefix4, sessionsPrefix6, withheldPrefix} {
+	prefixes := []string{openPrefix, readsPrefix, awayPrefix, sessionsPrefix4, sessionsPrefix6, withheldPrefix}
+	for _, prefix := range prefixes {
 		if rest, found := strings.CutPrefix(name, prefix); found {
 			digits, instance, both := strings.Cut(rest, "_")
 			port, err := strconv.ParseUint(digits, 10, 16)

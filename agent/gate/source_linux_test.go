@@ -117,7 +117,7 @@ func TestLentLoginIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if conn, err := database.Accept(); err == nil {
-		conn.Close()
+		_ = conn.Close()
 		t.Error("the gate has connected to the database")
 	}
 }

@@ -36,8 +36,8 @@ const (
 // primary that needs a lease and reaches neither mirror nor witness is about to be replaced, which would lose that
 // commit. So its answers are withheld, and delivered only once the mirror has the commits or the pair is exposed.
 //
-// It covers the commits that [SessionWithholder] cannot see in time. Those are safe only if their mark reaches the mirror
-// or the witness, and such a primary reaches neither.
+// It covers the commits that [SessionWithholder] cannot see in time. Those are safe only if their mark reaches the
+// mirror or the witness, and such a primary reaches neither.
 //
 // It only reads [State], and no lease depends on it.
 type Withholder struct {

@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/internal/hosthealth/hosthealthpb"
 	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
 	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/internal/task"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -92,15 +93,20 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		CanReclone:                p.CanReclone,
 		CanUpgrade:                p.CanUpgrade,
 		Starting:                  p.Starting,
+		Checkpoint:                encodeCheckpoint(p.Checkpoint),
 		LocalData:                 encodeLocalData(p.LocalData),
 		Health:                    hosthealthpb.FromVerdict(p.Health),
-	}
-	if c := p.Checkpoint; c.IsRunning() {
-		m.Checkpoint = &witnessv1.CheckpointProgress{Advances: c.Advances, Detail: wire.LimitText(c.Detail)}
 	}
 	addLineageFields(m, &p)
 	addDisplayFields(m, &p)
 	return m
+}
+
+func encodeCheckpoint(c task.Checkpoint) *witnessv1.CheckpointProgress {
+	if !c.IsRunning() {
+		return nil
+	}
+	return &witnessv1.CheckpointProgress{Advances: c.Advances, Detail: wire.LimitText(c.Detail)}
 }
 
 // addLineageFields adds what the host knows about its copy's history.

@@ -25,3 +25,13 @@ func describeKnownLoss(p *witnessv1.Pair) string {
 	}
 	return ""
 }
+
+func fixKnownLossStep(p *witnessv1.Pair, host string) NextStep {
+	w := findKnownLoss(p, host)
+	if w == nil {
+		return agentStep(p, host, "doctor", "find out why a failover could lose rows of "+host)
+	}
+	fix := warningStep(w)
+	fix.Text = "to arm the pair again, fix this on " + host + ": " + fix.Text
+	return fix
+}

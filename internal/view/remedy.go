@@ -230,12 +230,7 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	case advice.FixReplication:
 		return doctor("find out why " + host + " is not replicating")
 	case advice.FixKnownLoss:
-		if w := findKnownLoss(p, host); w != nil {
-			fix := warningStep(w)
-			fix.Text = "to arm the pair again, fix this on " + host + ": " + fix.Text
-			return fix
-		}
-		return doctor("find out why a failover could lose rows of " + host)
+		return fixKnownLossStep(p, host)
 	case advice.RemoveDuplicate:
 		return NextStep{Command: "witnessctl host list",
 			Text: "shut down the copy of " + host + ", or give it a name and a certificate of its own; to check"}

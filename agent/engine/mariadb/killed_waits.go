@@ -95,8 +95,8 @@ func (e *Engine) observeKilledWaits(
 	return err
 }
 
-// listWaitingSessions returns the TCP clients whose commit waits for the mirror. Only the leader of a group commit shows
-// that, but its followers succeed with it, and the groups behind it wait too.
+// listWaitingSessions returns the TCP clients whose commit waits for the mirror. Only the leader of a group commit
+// shows that, but its followers succeed with it, and the groups behind it wait too.
 func listWaitingSessions(all []sqlconn.Row) (sessions []hold.Waiter) {
 	if !slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror) {
 		return nil

@@ -220,7 +220,7 @@ func (e *Engine) inspectTransport(ctx context.Context, peer engine.Peer) (reconn
 		}
 		reconnect = e.shouldReconnect(ctx, s, peer, at)
 		if finding = e.warnOfPlainServer(peer); finding != nil {
-			return nil
+			return nil //nolint:nilerr // a finding is the check's result, not its failure
 		}
 		best, err := e.chooseTransport(ctx, s, peer)
 		finding = describeTransport(peer, at.TLS, best)

@@ -313,7 +313,7 @@ func TestLostSlot(t *testing.T) {
 	for range 30 {
 		c.mustExec("insert into filler select repeat('x', 100) from generate_series(1, 5000)")
 		c.mustExec("checkpoint")
-		warning := a.checkText(a.slotWarnings(timeoutContext(t, eventTimeout), nil, ask))
+		warning := a.checkText(a.slotWarnings(timeoutContext(t, eventTimeout), mustRun(t, a), ask))
 		for _, part := range []string{"% of max_slot_wal_keep_size (8.4 MB)", "exceeds its limit", "has lost"} {
 			if strings.Contains(warning, part) {
 				seenParts[part] = true
@@ -329,7 +329,7 @@ func TestLostSlot(t *testing.T) {
 	if steps := b.rejoin(a); steps != "clone keep-aside catch-up" {
 		t.Errorf("rejoined by %q", steps)
 	}
-	if got := a.checkText(a.slotWarnings(timeoutContext(t, eventTimeout), nil, ask)); got != "" {
+	if got := a.checkText(a.slotWarnings(timeoutContext(t, eventTimeout), mustRun(t, a), ask)); got != "" {
 		t.Errorf("afterwards: %s", got)
 	}
 }

@@ -43,8 +43,8 @@ func (j *judge) countLostCommits(lost ...workload.Op) int {
 	return len(lost) + len(tables)
 }
 
-// isInCancelWindow reports whether a commit's wait was canceled while no agent could withhold its answer. The manual says
-// that such a commit can be lost, and that it is reported.
+// isInCancelWindow reports whether a commit's wait was canceled while no agent could withhold its answer. The manual
+// says that such a commit can be lost, and that it is reported.
 func (j *judge) isInCancelWindow(op workload.Op) bool {
 	return j.mayBeCanceled(op) && slices.ContainsFunc(j.AgentOutages, func(p Permit) bool { return p.covers(op) })
 }

@@ -14,8 +14,8 @@ import (
 // Issue returns a new self-signed certificate for these host names and addresses, and its key, both as PEM.
 //
 // The dates are fixed and far apart: a partner trusts the certificate because it is pinned, so an expiry or a wrong
-// clock could only stop replication. The subject is unique, because OpenSSL looks up a trusted certificate by it. The key
-// is RSA, because a server or client may be limited to cipher suites that need it.
+// clock could only stop replication. The subject is unique, because OpenSSL looks up a trusted certificate by it.
+// The key is RSA, because a server or client may be limited to cipher suites that need it.
 func Issue(hosts ...string) (certificate, key []byte, err error) {
 	private, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {

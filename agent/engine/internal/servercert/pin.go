@@ -34,7 +34,7 @@ func Parse(text []byte) ([]*x509.Certificate, error) {
 	return certificates, nil
 }
 
-// Encode returns certificates as PEM. Send a file's content only after Parse and Encode, because it may include the key.
+// Encode returns certificates as PEM. Send a file's content only after Parse and Encode: it may include the key.
 func Encode(certificates ...*x509.Certificate) []byte {
 	var text []byte
 	for _, c := range certificates {
@@ -43,8 +43,8 @@ func Encode(certificates ...*x509.Certificate) []byte {
 	return text
 }
 
-// trustLast returns a block that makes OpenSSL accept a chain that ends in an intermediate CA. Without an explicit trust
-// setting, it insists on a self-signed root.
+// trustLast returns a block that makes OpenSSL accept a chain that ends in an intermediate CA. Without an explicit
+// trust setting, it insists on a self-signed root.
 func trustLast(chain []*x509.Certificate) []byte {
 	const forServers = "\x30\x0c\x30\x0a\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x01" // SEQUENCE {SEQUENCE {serverAuth}}
 	last := chain[len(chain)-1]

@@ -18,13 +18,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *runner) pairRestart() *cobra.Command {
-	q := &witnessv1.RestartRequest{}
-	var e expectedState
-	o := &campaignOptions{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_RESTART}}
-	cmd := &cobra.Command{
-		Use: "restart NAME", Short: "restart a pair's databases, one at a time",
-		Long: `Do a rolling restart, to apply the settings that "witnessctl pair show" lists as pending. The mirror
+const pairRestartHelp = `Do a rolling restart, to apply the settings that "witnessctl pair show" lists as pending. The mirror
 restarts first. Then the pair switches over, and the former primary restarts as the mirror. The hosts have
 swapped roles afterwards. Unlike a plain restart, this one empties unlogged tables, also with --interrupt, so
 it needs --accept-discard if they have rows.
@@ -34,7 +28,15 @@ in place, with downtime. No restart lowers PostgreSQL's max_connections or anoth
 lower on a standby than on the primary: see docs/guides/change-settings.md.
 
 Replicas restart before the mirror, one at a time; a failure there is only a warning. This command drives that
-part, and waits for it regardless of --wait. --interrupt restarts no replica.`,
+part, and waits for it regardless of --wait. --interrupt restarts no replica.`
+
+func (r *runner) pairRestart() *cobra.Command {
+	q := &witnessv1.RestartRequest{}
+	var e expectedState
+	o := &campaignOptions{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_RESTART}}
+	cmd := &cobra.Command{
+		Use: "restart NAME", Short: "restart a pair's databases, one at a time",
+		Long:    pairRestartHelp,
 		Example: `  witnessctl pair restart sales --reason "more connections"`,
 		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}

@@ -14,13 +14,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func (r *runner) pairSwitchover() *cobra.Command {
-	q := &witnessv1.SwitchoverRequest{}
-	var e expectedState
-	o := &campaignOptions{}
-	cmd := &cobra.Command{
-		Use: "switchover NAME", Short: "swap primary and mirror without data loss",
-		Long: `Swap primary and mirror. The primary stops accepting writes and steps down once the mirror has every
+const pairSwitchoverHelp = `Swap primary and mirror. The primary stops accepting writes and steps down once the mirror has every
 commit, so no data is lost. If that fails, it stays primary. The mirror's warnings and expected promotion time
 are shown first. A critical warning, such as a missing pg_hba.conf rule, must be confirmed at the prompt or
 with --accept-warnings. Unlogged rows and logical slots that would be lost need --accept-discard.
@@ -34,7 +28,15 @@ failover keeps.
 
 If --to names a replica, this is a planned site switch, which runs as a campaign (see "witnessctl fleet"): the
 replica becomes the mirror and takes over, and then a spare in its site becomes its mirror. Commits cross sites
-meanwhile, and keep doing so if there is no such spare.`,
+meanwhile, and keep doing so if there is no such spare.`
+
+func (r *runner) pairSwitchover() *cobra.Command {
+	q := &witnessv1.SwitchoverRequest{}
+	var e expectedState
+	o := &campaignOptions{}
+	cmd := &cobra.Command{
+		Use: "switchover NAME", Short: "swap primary and mirror without data loss",
+		Long: pairSwitchoverHelp,
 		Example: `  witnessctl pair switchover sales --reason "patch db1"
   witnessctl pair switchover sales --to db3 --dry-run
   witnessctl pair switchover sales --at 02:00`,

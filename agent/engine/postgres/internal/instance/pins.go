@@ -295,7 +295,12 @@ func (in *Instance) bindsChannel(ctx context.Context, address string, pinned tru
 func (in *Instance) CheckProtection(peer engine.Peer) *warning.PartnerError {
 	p, err := in.findPartner(peer.Address)
 	switch {
-	case err != nil, p.isVerified(splitHostPort(peer.Address)[0], clock.Now()):
+	case err != nil:
+		return &warning.PartnerError{
+			Kind: warning.ReplicationUnverified,
+			Text: fmt.Sprintf("cannot read the stored certificate of %s: %v", peer.Host, err),
+		}
+	case p.isVerified(splitHostPort(peer.Address)[0], clock.Now()):
 		return nil
 	case p.isPinned():
 		return &warning.PartnerError{

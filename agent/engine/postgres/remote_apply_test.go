@@ -40,9 +40,8 @@ func TestRemoteApply(t *testing.T) {
 		go func() { done <- writer.exec("insert into t values (1)", time.Minute) }()
 		a.awaitState(who.name+": the mirror is late", late)
 		if who.name == "nobody" {
-			if s := a.observeState(); behind(s) {
-				t.Errorf("%s: %+v", who.name, s)
-			}
+			// A single check can see WAL that the server has just written by itself.
+			a.awaitState("the mirror confirms although it is late", func(s engine.State) bool { return late(s) && !behind(s) })
 		} else {
 			// Every mirror lags briefly, which must not raise a warning.
 			s := a.awaitState(who.name+": the mirror confirms nothing, and a warning appears", func(s engine.State) bool {

@@ -98,12 +98,14 @@ func (in *Instance) CompletePin(ctx context.Context, peer engine.Peer) error {
 
 // WithCurrentPin runs a login at the peer's server. It repeats the login once if an outdated pin has made it fail.
 func (in *Instance) WithCurrentPin(ctx context.Context, peer engine.Peer, logIn func() error) error {
+	used, _ := in.Pin(peer.Address) // The login reports an unreadable one.
 	err := logIn()
 	if err == nil || !in.mayBeOutdated(peer.Address, err) {
 		return err
 	}
 	changed, errUpdate := in.UpdatePin(ctx, peer)
-	if changed {
+	current, _ := in.Pin(peer.Address) // Another login may have updated it first.
+	if changed || !bytes.Equal(current.Certificates, used.Certificates) {
 		return logIn()
 	}
 	if errUpdate != nil {

@@ -5,6 +5,7 @@ package mariadb
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -117,9 +118,13 @@ func TestIncompleteRecovery(t *testing.T) {
 			kept, other := choose(a, b, mark)
 			kept.serveAlone(other)
 			other.awaitState("stops replicating", func(s engine.State) bool { return !s.Following })
-			if steps := other.becomeMirror(kept); !strings.Contains(steps, "clone keep-aside") {
-				t.Errorf("rejoined by %q", steps)
-			}
+			// A receiver that reconnects shows as running until the primary has refused its position. The agent retries too.
+			eventually(t, "a clone", func() error {
+				if steps := other.becomeMirror(kept); !strings.Contains(steps, "clone keep-aside") {
+					return fmt.Errorf("rejoined by %q", steps)
+				}
+				return nil
+			})
 			awaitSameRows(t, kept, other)
 			saved, err := other.listSavedDirs()
 			check(t, err)

@@ -18,10 +18,10 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-const pairRestartHelp = `Do a rolling restart, to apply the settings that "witnessctl pair show" lists as pending. The mirror
-restarts first. Then the pair switches over, and the former primary restarts as the mirror. The hosts have
-swapped roles afterwards. Unlike a plain restart, this one empties unlogged tables, also with --interrupt, so
-it needs --accept-discard if they have rows.
+const pairRestartHelp = `Do a rolling restart, to apply the settings that "witnessctl pair show" lists as pending.
+The mirror restarts first. Then the pair switches over, and the former primary restarts as the mirror. The
+hosts have swapped roles afterwards. Unlike a plain restart, this one empties unlogged tables, also with
+--interrupt, so it needs --accept-discard if they have rows.
 
 If the mirror cannot take over, nothing is restarted unless you pass --interrupt, which restarts the primary
 in place, with downtime. No restart lowers PostgreSQL's max_connections or another setting that must not be

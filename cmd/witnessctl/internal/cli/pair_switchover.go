@@ -14,10 +14,11 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-const pairSwitchoverHelp = `Swap primary and mirror. The primary stops accepting writes and steps down once the mirror has every
-commit, so no data is lost. If that fails, it stays primary. The mirror's warnings and expected promotion time
-are shown first. A critical warning, such as a missing pg_hba.conf rule, must be confirmed at the prompt or
-with --accept-warnings. Unlogged rows and logical slots that would be lost need --accept-discard.
+const pairSwitchoverHelp = `Swap primary and mirror. The primary stops accepting writes and steps down once the mirror
+has every commit, so no data is lost. If that fails, it stays primary. The mirror's warnings and expected
+promotion time are shown first. A critical warning, such as a missing pg_hba.conf rule, must be confirmed at
+the prompt or with --accept-warnings. Unlogged rows and logical slots that would be lost need
+--accept-discard.
 
 Each step is printed as it happens. The switchover runs in the witness, and continues if you interrupt this
 command or a node fails. The result says how many client sessions were cut. With pgbouncer.drain in the

@@ -113,7 +113,7 @@ func (p *peerNames) listProblems() []nodeproblem.Problem {
 func resolveNodes(ctx context.Context, dataDir string, nodes []ledger.Node) *resolver.Resolver {
 	names := resolver.New(resolver.Options{ReadOnlyFile: filepath.Join(dataDir, resolver.FileName)})
 	for _, n := range nodes {
-		names.Prefetch(n.APIAddress)
+		names.Prefetch(n.APIAddress, n.RaftAddress)
 	}
 	names.AwaitLookups(ctx)
 	return names

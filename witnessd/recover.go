@@ -161,7 +161,7 @@ func (r *recovery) startAlone(ctx context.Context) error {
 	return err
 }
 
-// checkOthersAreGone refuses to make a second witness beside nodes that still run.
+// checkOthersAreGone refuses to make a second witness beside nodes that may still run.
 func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 	c := r.config
 	probe, nodes := nodeProbe{dial: r.options.DialAPI}, slices.Concat(r.state.Nodes(), c.configuredNodes())
@@ -182,9 +182,12 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 	if err := r.checkAnswers(answers); err != nil {
 		return err
 	}
-	if unclear != nil && r.options.Log != nil {
-		r.options.Log.WarnContext(ctx, "other nodes may still run: their ports accept connections, but calls fail. "+
-			"Stop them before you start this node", "error", unclear)
+	if unclear == nil {
+		unclear = probe.checkRaftPorts(ctx, c.Node, nodes, answers)
+	}
+	if unclear != nil {
+		return fmt.Errorf("other nodes may still run, so nothing was changed. Stop them, and repeat. If another program "+
+			"has such a port, block it in this machine's firewall. These ports accept connections:\n%w", unclear)
 	}
 	return ctx.Err() // an interrupted probe proves nothing
 }

@@ -70,6 +70,33 @@ func (p nodeProbe) queryNodes(
 	return answers, unclear
 }
 
+// checkRaftPorts describes the nodes without an answer whose Raft port accepts connections. Such a node may vote,
+// although its API is blocked or has moved.
+func (p nodeProbe) checkRaftPorts(
+	ctx context.Context, self string, nodes []ledger.Node, answers []*witnessv1.GetStatusResponse,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	var dialing sync.WaitGroup
+	open := make([]error, len(nodes))
+	dialed := map[string]bool{}
+	for i, n := range nodes {
+		answered := slices.ContainsFunc(answers, func(a *witnessv1.GetStatusResponse) bool { return a.GetNode() == n.ID })
+		if n.ID == self || answered || dialed[n.RaftAddress] {
+			continue
+		}
+		dialed[n.RaftAddress] = true
+		dialing.Go(func() {
+			if conn, err := p.dial(ctx, n.RaftAddress); err == nil {
+				_ = conn.Close()
+				open[i] = fmt.Errorf("%s at %s: its API is unreachable", n.ID, n.RaftAddress)
+			}
+		})
+	}
+	dialing.Wait()
+	return errors.Join(open...)
+}
+
 func (p nodeProbe) getStatus(
 	ctx context.Context, address string, connected *atomic.Bool,
 ) (*witnessv1.GetStatusResponse, error) {

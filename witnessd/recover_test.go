@@ -2,7 +2,6 @@ package witnessd_test
 
 import (
 	"bytes"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -208,7 +207,7 @@ func TestRecoverWithAnUneditedConfiguration(t *testing.T) {
 	})
 }
 
-func TestRecoverWarnsOfANodeThatMayRun(t *testing.T) {
+func TestRecoverRefusesBesideANodeThatMayRun(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
@@ -217,12 +216,14 @@ func TestRecoverWarnsOfANodeThatMayRun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer mute.Close()
-		var log bytes.Buffer
-		_, err = d.recover(d.configOf("n1"), witnessd.RecoverOptions{Alone: true, Log: slog.New(slog.NewTextHandler(&log, nil))})
-		if err != nil || !strings.Contains(log.String(), "n3 at n3:7401") {
-			t.Errorf("got %v, and the log\n%s", err, &log)
-		}
+		d.mustRefuse("n1", "n3 at n3:7401")
+		_ = mute.Close()
+
+		d.net.BlockPort("n2:7401")
+		d.run("n2", d.configOf("n2"))
+		d.mustRefuse("n1", "n2 at n2:7400")
+		d.stop("n2")
+		d.mustRecover(d.configOf("n1"), witnessd.RecoveryAlone)
 	})
 }
 

@@ -21,7 +21,7 @@ Without a flag, it only changes addresses. Update "nodes", "listen" and "adverti
 this command on EVERY node, and start them. The witness keeps its identity and loses nothing.
 
 --alone is for a majority of the nodes that is permanently lost. Run it on ONE surviving node and start that. It becomes
-the only node of a new witness; add others with "witnessctl node add". This is refused while another node answers. The
+the only node of a new witness; add others with "witnessctl node add". This is refused while another node listens. The
 node may have missed the latest changes, so, as after a restore, the witness makes no decision for a pair until both
 agents have reported and one lease period has passed.
 

@@ -113,6 +113,7 @@ type Engine struct {
 	commitRate  commitrate.Meter // likewise
 
 	subscriptions subscriptionState
+	loadedRules   loadedRules
 
 	drift    *drift.Detector // compares this instance with the partner's
 	replicas *replicas.Keeper

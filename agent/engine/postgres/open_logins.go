@@ -6,23 +6,41 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"strings"
+	"slices"
+	"sync"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
 var _ engine.OpenLoginLister = (*Engine)(nil)
 
-// networkRulesSQL lists the rules for TCP in their order. PostgreSQL 15 has neither includes nor file_name.
-const networkRulesSQL = `select type, array_to_string(database, ','), array_to_string(user_name, ','), address, netmask,
-		auth_method, coalesce(to_jsonb(r) ->> 'file_name', current_setting('hba_file')), line_number
-	from pg_hba_file_rules r where type <> 'local'`
+// lastReloadSQL returns the time of the last reload, and whether pg_hba.conf has an error that makes a reload fail.
+const lastReloadSQL = `select extract(epoch from pg_conf_load_time()),
+	exists (select from pg_hba_file_rules where error is not null and type is null)`
 
-// ListOpenLogins implements [engine.OpenLoginLister]. PostgreSQL shows the rules of its files, whether or not it has
-// loaded them.
+// loadedRules remembers the rules that the server has loaded. A rule that is deleted from pg_hba.conf stays in force
+// until a reload succeeds, but PostgreSQL no longer shows it.
+type loadedRules struct {
+	mu       sync.Mutex
+	reloaded string // as lastReloadSQL returns it
+	rules    checks.NetworkRules
+}
+
+// update returns the rules that the file had at the last reload that succeeded.
+func (l *loadedRules) update(inFile checks.NetworkRules, reloaded string, hasErrors bool) checks.NetworkRules {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	isFirst := l.reloaded == ""
+	if isFirst || (reloaded != l.reloaded && !hasErrors) {
+		l.rules = inFile
+	}
+	l.reloaded = reloaded
+	return l.rules
+}
+
+// ListOpenLogins implements [engine.OpenLoginLister]. It includes the rules that a reload would add.
 func (e *Engine) ListOpenLogins(ctx context.Context) ([]engine.OpenLogin, error) {
 	r, err := e.currentRun()
 	if err != nil || r == nil {
@@ -31,31 +49,16 @@ func (e *Engine) ListOpenLogins(ctx context.Context) ([]engine.OpenLogin, error)
 	session := instance.NewSession(e.inst)
 	session.Quiet = true
 	defer session.Close(ctx)
-	rows, err := session.Query(ctx, r, networkRulesSQL)
+	// This comes first, so that a reload between the queries is not paired with the rules from before it.
+	rows, err := session.Query(ctx, r, lastReloadSQL)
 	if err != nil {
 		return nil, fmt.Errorf("read pg_hba.conf: %w", err)
 	}
-	subnets, err := net.InterfaceAddrs()
+	inFile, err := checks.ReadNetworkRules(ctx, session.Bind(r))
 	if err != nil {
-		return nil, fmt.Errorf("list this host's addresses: %w", err)
+		return nil, err
 	}
-	access := pgconf.Access{Subnets: subnets}
-	for _, row := range rows {
-		access.Rules = append(access.Rules, pgconf.HBARule{
-			Kind: row.Text(0), Databases: strings.Split(row.Text(1), ","), Users: strings.Split(row.Text(2), ","),
-			Address: row.Text(3), Mask: row.Text(4), Method: row.Text(5),
-		})
-	}
-	var logins []engine.OpenLogin
-	for i, rule := range access.Rules {
-		if !rule.IsOpen() {
-			continue
-		}
-		logins = append(logins, engine.OpenLogin{
-			Name:   fmt.Sprintf("the %s rule in line %s of %s", rule.Method, rows[i].Text(7), rows[i].Text(6)),
-			Remedy: "change the rule's method to scram-sha-256, or remove it, and reload PostgreSQL",
-			ByName: rule.IsByName(), IsLent: access.LendingTest(i),
-		})
-	}
-	return logins, nil
+	loaded, errLoaded := e.loadedRules.update(inFile, rows[0].Text(0), rows[0].Bool(1)).ListOpenLogins()
+	pending, errPending := inFile.ListOpenLogins()
+	return slices.Concat(pending, loaded), errors.Join(errLoaded, errPending)
 }

@@ -3,8 +3,10 @@
 package postgres
 
 import (
+	"errors"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,8 +24,9 @@ func TestListOpenLogins(t *testing.T) {
 		check(t, os.WriteFile(name, append([]byte("host all all 10.0.0.0/24 trust\n"), rules...), 0o600))
 		logins, err := h.ListOpenLogins(timeoutContext(t, eventTimeout))
 		check(t, err)
-		for i, l := range logins {
-			if l.IsLent(source, netip.MustParseAddr("192.0.2.7")) != (i == 0) || l.IsLent(source, source.Address.Next()) {
+		for _, l := range logins {
+			isAdded := l.Name == logins[0].Name
+			if l.IsLent(source, netip.MustParseAddr("192.0.2.7")) != isAdded || l.IsLent(source, source.Address.Next()) {
 				t.Errorf("%s: wrong decision about %s", h.name, l.Name)
 			}
 		}
@@ -31,4 +34,45 @@ func TestListOpenLogins(t *testing.T) {
 			t.Errorf("%s: the open logins are %+v", h.name, logins)
 		}
 	}
+}
+
+func TestOpenLoginLastsUntilAReload(t *testing.T) {
+	t.Parallel()
+	a, _ := newPair(t)
+	name := a.queryValue("show hba_file")
+	rules, err := os.ReadFile(name)
+	check(t, err)
+	putFirst := func(line string) { check(t, os.WriteFile(name, append([]byte(line+"\n"), rules...), 0o600)) }
+	reload := func() {
+		const loadTime = "select pg_conf_load_time()"
+		before := a.queryValue(loadTime)
+		a.mustExec("select pg_reload_conf()")
+		eventually(t, "the reload", func() error {
+			if a.queryValue(loadTime) == before {
+				return errors.New("not yet")
+			}
+			return nil
+		})
+	}
+	wantLent := func(when string, want bool) {
+		t.Helper()
+		logins, err := a.ListOpenLogins(timeoutContext(t, eventTimeout))
+		check(t, err)
+		isLent := func(l engine.OpenLogin) bool {
+			return l.IsLent(engine.Source{Address: netip.MustParseAddr("10.0.0.1")}, netip.MustParseAddr("192.0.2.7"))
+		}
+		if got := slices.ContainsFunc(logins, isLent); got != want {
+			t.Errorf("%s: lent is %t, want %t", when, got, want)
+		}
+	}
+	putFirst("host all all 10.0.0.0/24 trust")
+	reload()
+	wantLent("loaded", true)
+	putFirst("host all all 10.0.0.0/24 misspelled")
+	reload()
+	wantLent("after a reload that failed", true)
+	putFirst("host all all 10.0.0.0/24 scram-sha-256")
+	wantLent("corrected, but not reloaded", true)
+	reload()
+	wantLent("reloaded", false)
 }

@@ -19,7 +19,8 @@ import (
 // openUsersSQL returns all accounts of the users that may have one without a password. Accounts for localhost are left
 // out, because the gate connects no remote client from there.
 const openUsersSQL = `set statement lock_wait_timeout = 1 for
-	select user, host, priv from mysql.global_priv where host <> 'localhost' and user in (
+	select user, host, priv, @@skip_name_resolve + 0 as skips_names
+	from mysql.global_priv where host <> 'localhost' and user in (
 		select distinct user from mysql.global_priv where host <> 'localhost' and (json_exists(priv, '$.auth_or')
 			or coalesce(json_value(priv, '$.authentication_string'), '') = ''))`
 
@@ -46,8 +47,12 @@ func findOpenLogins(accounts []Row) []engine.OpenLogin {
 	for _, account := range open {
 		host, others := hostPattern(account["host"]), closed[account["user"]]
 		name := fmt.Sprintf("'%s'@'%s'", account["user"], host)
+		byName := host.isByName() && account["skips_names"] != "1"
+		mayMatch := func(source engine.Source) bool {
+			return host.matchesAddress(source.Address) || (byName && source.MayBeNamed(host.matchesText))
+		}
 		isLent := func(source engine.Source, client netip.Addr) bool {
-			if !host.mayMatchSource(source) {
+			if !mayMatch(source) {
 				return false
 			}
 			restrictsOnlyClient := func(other hostPattern) bool {
@@ -57,7 +62,7 @@ func findOpenLogins(accounts []Row) []engine.OpenLogin {
 		}
 		logins = append(logins, engine.OpenLogin{
 			Name: "the account " + name, Remedy: "on the primary, set a password for it, or run DROP USER " + name,
-			ByName: host.isByName(), IsLent: isLent,
+			ByName: byName, IsLent: isLent,
 		})
 	}
 	return logins
@@ -107,10 +112,6 @@ type hostPattern string
 var addressOnly = regexp.MustCompile(`^%?$|^\d+\.|:`)
 
 func (p hostPattern) isByName() bool { return !addressOnly.MatchString(string(p)) }
-
-func (p hostPattern) mayMatchSource(source engine.Source) bool {
-	return p.matchesAddress(source.Address) || (p.isByName() && source.MayBeNamed(p.matchesText))
-}
 
 func (p hostPattern) matchesAddress(address netip.Addr) bool {
 	base, mask, hasMask := strings.Cut(string(p), "/")

@@ -44,3 +44,13 @@ func TestFindOpenLogins(t *testing.T) {
 		}
 	}
 }
+
+func TestHostNamesMatchNothingWithSkipNameResolve(t *testing.T) {
+	source := engine.Source{Address: netip.MustParseAddr("10.0.0.1"), Names: []string{"db1"}, Resolved: true}
+	for host, want := range map[string]bool{"db1": false, "%.1": true} {
+		login := findOpenLogins([]Row{{"user": "", "host": host, "priv": "{}", "skips_names": "1"}})[0]
+		if got := login.IsLent(source, netip.MustParseAddr("192.0.2.7")); got != want {
+			t.Errorf("%s: lent is %t, want %t", host, got, want)
+		}
+	}
+}

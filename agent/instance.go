@@ -120,8 +120,9 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
 	i.routes = routing.New(ctx, routing.Options{
 		Host: a.config.Host, Config: i.config, Engine: i.engine, Names: a.names, Clock: a.clock, NewAlarm: a.newAlarm,
 		Log: i.log, Started: a.started, Hooks: a.hooks, UnroutedPath: unroutedPath, PausedPath: a.store.Held(i.name),
-		AddressPath: a.store.VirtualIPs(i.name),
-		Post:        post, OnChange: reportNow,
+		AddressPath:     a.store.VirtualIPs(i.name),
+		GateCheckedPath: filepath.Join(a.config.RunDir, i.name+agentfile.GateChecked),
+		Post:            post, OnChange: reportNow,
 		PostAndWait: func(ctx context.Context, ev hold.Event) error { return a.postAndWait(ctx, i.name, ev) },
 	})
 	i.fences = a.fences.NewInstance(fencing.InstanceOptions{

@@ -17,8 +17,10 @@ type OpenLoginLister interface {
 type OpenLogin struct {
 	Name   string // as an operator finds it
 	Remedy string
-	// ByName is true if IsLent reads the names of its source.
+	// ByName is true if the functions below read the names of their source.
 	ByName bool
+	// MayMatch reports whether the login may work from source. If not, IsLent is false for every client.
+	MayMatch func(source Source) bool
 	// IsLent reports whether the login may work from source, although the database may refuse it from client. It does not
 	// block, and is safe for concurrent use.
 	IsLent func(source Source, client netip.Addr) bool

@@ -227,4 +227,7 @@ const (
 	// Unrouted shows that the instance is not a primary whose `primary` hooks have all succeeded.
 	// If lost: A restarted agent does not retry an unfinished `primary` hook.
 	Unrouted = ".unrouted"
+	// GateChecked shows that the gate lends no login.
+	// If lost: A restarted gate waits for the agent's login.
+	GateChecked = ".gate"
 )

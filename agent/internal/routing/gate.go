@@ -34,6 +34,7 @@ func (r *Router) OpenGate(
 		r.gate.keepSessions = func(file *os.File) error { return sockets.KeepSessions(listen, file) }
 	}
 	r.gate.database, _ = r.o.Engine.(engine.OpenLoginLister)
+	r.gate.checkedPath = r.o.GateCheckedPath
 	proxy := r.gate.openGate(r.o.Config, r.o.Clock, r.o.Log, reg)
 	r.inheritSessions(ctx, sockets.InheritedSessions(listen))
 	r.routeClients(s, hold.Status{}, r.o.Clock()) // the partner's gate must be recognized in the listener's queue

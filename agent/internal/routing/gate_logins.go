@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 const (
@@ -30,6 +32,9 @@ const (
 type loginGuard struct {
 	database   engine.OpenLoginLister
 	advertised func() []netip.Addr
+	// checkedPath names a file that exists while no open login matches an address of this host. It carries that result to
+	// the next agent process, whose own login the database may refuse while it accepts clients.
+	checkedPath string
 	// listSources returns this host's addresses; see [listSources].
 	listSources func(ctx context.Context, withNames bool, previous sourceSet) (sourceSet, error)
 
@@ -38,6 +43,7 @@ type loginGuard struct {
 	wanted  chan struct{}              // a client waits for the first result
 	failure atomic.Pointer[error]      // of the last check that failed
 	refused atomic.Pointer[connection] // the last client that was refused
+	waited  atomic.Bool                // a client has waited for the first result in vain
 }
 
 // connection is a client, and the address from which the gate would connect for it.
@@ -60,19 +66,35 @@ func (o *openLogins) findLent(c connection) *engine.OpenLogin {
 	return &o.logins[i]
 }
 
-func newLoginGuard(database engine.OpenLoginLister, advertised func() []netip.Addr) *loginGuard {
+// findMatching returns the first login that may work from one of the sources, or nil.
+func (o *openLogins) findMatching() *engine.OpenLogin {
+	for i, login := range o.logins {
+		for _, source := range o.sources {
+			if login.MayMatch(source) {
+				return &o.logins[i]
+			}
+		}
+	}
+	return nil
+}
+
+func newLoginGuard(database engine.OpenLoginLister, advertised func() []netip.Addr, checkedPath string) *loginGuard {
 	return &loginGuard{
-		database: database, advertised: advertised, listSources: listSources,
+		database: database, advertised: advertised, checkedPath: checkedPath, listSources: listSources,
 		known: make(chan struct{}), wanted: make(chan struct{}, 1),
 	}
 }
 
-// watchLogins polls the database until ctx ends. A failed check leaves the previous result in force.
+// watchLogins polls the database until ctx ends. A failed check leaves the previous result in force, also
+// that of the previous agent process.
 func (g *loginGuard) watchLogins(ctx context.Context) {
 	for ctx.Err() == nil {
 		took, err := g.updateLogins(ctx)
 		if err != nil {
 			g.failure.Store(&err)
+		}
+		if g.result.Load() == nil && g.hasCheckedFile() {
+			g.setResult(&openLogins{})
 		}
 		interval := min(max(loginCheckInterval, loginCheckIdleFactor*took), maxLoginCheckInterval)
 		if g.result.Load() != nil {
@@ -107,10 +129,26 @@ func (g *loginGuard) updateLogins(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	if g.result.Swap(&openLogins{logins: logins, sources: sources}) == nil {
-		close(g.known)
+	result := &openLogins{logins: logins, sources: sources}
+	g.setResult(result)
+	// The next check repeats a change of the file that fails.
+	if result.findMatching() != nil {
+		_ = os.Remove(g.checkedPath)
+	} else if !g.hasCheckedFile() {
+		_ = safefile.Replace(g.checkedPath, nil, false)
 	}
 	return took, nil
+}
+
+func (g *loginGuard) setResult(result *openLogins) {
+	if g.result.Swap(result) == nil {
+		close(g.known)
+	}
+}
+
+func (g *loginGuard) hasCheckedFile() bool {
+	_, err := os.Stat(g.checkedPath)
+	return err == nil
 }
 
 // checkSource implements [gate.Options.CheckSource]. It blocks only until the first result.
@@ -137,6 +175,7 @@ func (g *loginGuard) awaitResult(ctx context.Context) error {
 		case <-g.known:
 		case <-time.After(loginRetryInterval):
 		case <-ctx.Done():
+			g.waited.Store(true)
 			cause := ctx.Err()
 			if failure := g.failure.Load(); failure != nil {
 				cause = errors.Join(cause, *failure)
@@ -154,6 +193,11 @@ func (g *loginGuard) checkLogins() []warning.Finding {
 		return nil
 	}
 	result := g.result.Load()
+	if failure := g.failure.Load(); result == nil && failure != nil && g.waited.Load() {
+		return []warning.Finding{{Certain: true, Warning: warning.GateRefusesClients.With(
+			"the gates refuse remote clients, because the agent cannot find out which logins need no password: "+
+				engine.OneLine((*failure).Error()), "fix that cause; witness-agent doctor tests the agent's login")}}
+	}
 	if result == nil || len(result.logins) == 0 {
 		return nil
 	}

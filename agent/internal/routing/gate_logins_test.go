@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -26,20 +27,62 @@ func (d *openDatabase) ListOpenLogins(context.Context) ([]engine.OpenLogin, erro
 	return nil, errors.New("the server is down")
 }
 
-func TestLoginGuard(t *testing.T) {
+// newOpenLogin returns a login that is lent to every client, or to none.
+func newOpenLogin(matches bool) engine.OpenLogin {
+	return engine.OpenLogin{
+		Name: "the rule", MayMatch: func(engine.Source) bool { return matches },
+		IsLent: func(engine.Source, netip.Addr) bool { return matches },
+	}
+}
+
+// startLoginGuard runs a guard until ctx ends. connect checks a remote client.
+func startLoginGuard(
+	ctx context.Context, database *openDatabase, path string,
+) (g *loginGuard, connect func(timeout time.Duration) error) {
+	source, client := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("192.0.2.7")
+	g = newLoginGuard(database, func() []netip.Addr { return []netip.Addr{source} }, path)
+	g.listSources = func(context.Context, bool, sourceSet) (sourceSet, error) {
+		return sourceSet{source: {Address: source}}, nil
+	}
+	go g.watchLogins(ctx)
+	return g, func(timeout time.Duration) error {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return g.checkSource(ctx, source, client)
+	}
+}
+
+func TestRestartWhileTheAgentCannotLogIn(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "checked")
 	synctest.Test(t, func(t *testing.T) {
-		source, client := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("192.0.2.7")
+		for _, lends := range []bool{false, true, false} {
+			database := &openDatabase{}
+			database.logins.Store(&[]engine.OpenLogin{newOpenLogin(lends)})
+			ctx, exit := context.WithCancel(t.Context())
+			_, connect := startLoginGuard(ctx, database, path)
+			if err := connect(time.Second); errors.Is(err, gate.ErrLendsLogin) != lends {
+				t.Errorf("lends is %t, but the first process says %v", lends, err)
+			}
+			exit()
+			synctest.Wait()
+
+			database.logins.Store(nil)
+			ctx, exit = context.WithCancel(t.Context())
+			g, connect := startLoginGuard(ctx, database, path)
+			if err, found := connect(time.Second), g.checkLogins(); (err != nil) != lends || (len(found) > 0) != lends {
+				t.Errorf("lends is %t, but the next process says %v, and warns %v", lends, err, found)
+			}
+			exit()
+			synctest.Wait()
+		}
+	})
+}
+
+func TestLoginGuard(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "checked")
+	synctest.Test(t, func(t *testing.T) {
 		database := &openDatabase{}
-		g := newLoginGuard(database, func() []netip.Addr { return []netip.Addr{source} })
-		g.listSources = func(context.Context, bool, sourceSet) (sourceSet, error) {
-			return sourceSet{source: {Address: source}}, nil
-		}
-		go g.watchLogins(t.Context())
-		connect := func(timeout time.Duration) error {
-			ctx, cancel := context.WithTimeout(t.Context(), timeout)
-			defer cancel()
-			return g.checkSource(ctx, source, client)
-		}
+		g, connect := startLoginGuard(t.Context(), database, path)
 		if err := connect(time.Second); err == nil || !strings.Contains(err.Error(), "the server is down") {
 			t.Errorf("before the first result: %v", err)
 		}
@@ -49,9 +92,7 @@ func TestLoginGuard(t *testing.T) {
 			t.Errorf("the client has waited for the next regular check: %v", err)
 		}
 
-		database.logins.Store(&[]engine.OpenLogin{{
-			Name: "the rule", IsLent: func(engine.Source, netip.Addr) bool { return true },
-		}})
+		database.logins.Store(&[]engine.OpenLogin{newOpenLogin(true)})
 		time.Sleep(2 * loginCheckInterval)
 		if found := g.checkLogins(); len(found) != 1 || !strings.Contains(found[0].Warning.Text, "the rule") {
 			t.Errorf("before any client is refused, the warnings are %v", found)

@@ -25,8 +25,9 @@ type gateRouter struct {
 	address string     // where the partner's gate connects; empty if none
 	partner string     // the gate to which clients were last routed; empty if none
 
-	database engine.OpenLoginLister // nil if the engine has no such logins
-	logins   *loginGuard            // nil if the gate lends no address
+	database    engine.OpenLoginLister // nil if the engine has no such logins
+	logins      *loginGuard            // nil if the gate lends no address
+	checkedPath string                 // see loginGuard
 
 	keepSessions func(*os.File) error // nil if sessions end with the process
 	formerHosts  []netip.Addr         // the other hosts' gates, as the previous agent process knew them
@@ -55,7 +56,7 @@ func (r *gateRouter) openGate(
 		host, _ := resolver.SplitHostPort(cmp.Or(spec.Advertise, spec.Listen))
 		options.HostAddresses = func() []netip.Addr { return r.dns.Addresses(host) }
 		if r.database != nil && !c.Gate.ProxyProtocol {
-			r.logins = newLoginGuard(r.database, options.HostAddresses)
+			r.logins = newLoginGuard(r.database, options.HostAddresses, r.checkedPath)
 			options.CheckSource = r.logins.checkSource
 		}
 	}

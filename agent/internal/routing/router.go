@@ -30,6 +30,8 @@ type Options struct {
 	Hooks *hook.Runner
 	// UnroutedPath names the file that records unfinished primary hooks. It is empty if the host has no hooks.
 	UnroutedPath string
+	// GateCheckedPath names the file that records that the gate lends no login.
+	GateCheckedPath string
 	// PausedPath names the file that records a PAUSE of PgBouncer.
 	PausedPath string
 	// AddressPath names the file that records the pair's virtual IPs.

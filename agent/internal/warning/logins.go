@@ -6,7 +6,7 @@ var (
 		"the partner has no connection or WAL sender left for a new replication login").
 		vary("if that is the mirror", warning|noSwitchover)
 	GateRefusesClients = agent.declare("gate_refuses_clients", warning,
-		"a `pg_hba.conf` rule or a MariaDB account needs no password from the address that the gate connects from")
+		"a `pg_hba.conf` rule or a MariaDB account may need no password from the gate's address")
 
 	LockedOut = postgres.declare("login_refused", critical|notReady|noSwitchover|noRestart,
 		"a `pg_hba.conf` rule, a password or the role's attributes reject the agent's login")

@@ -62,7 +62,7 @@ func findOpenLogins(accounts []Row) []engine.OpenLogin {
 		}
 		logins = append(logins, engine.OpenLogin{
 			Name: "the account " + name, Remedy: "on the primary, set a password for it, or run DROP USER " + name,
-			ByName: byName, IsLent: isLent,
+			ByName: byName, MayMatch: mayMatch, IsLent: isLent,
 		})
 	}
 	return logins

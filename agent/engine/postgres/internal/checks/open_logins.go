@@ -51,7 +51,7 @@ func (rules NetworkRules) ListOpenLogins() ([]engine.OpenLogin, error) {
 		logins = append(logins, engine.OpenLogin{
 			Name:   fmt.Sprintf("the %s rule in line %s of %s", rule.Method, rules[i].Text(7), rules[i].Text(6)),
 			Remedy: "change the rule's method to scram-sha-256, or remove it, and reload PostgreSQL",
-			ByName: rule.IsByName(), IsLent: access.LendingTest(i),
+			ByName: rule.IsByName(), MayMatch: access.MatchingTest(i), IsLent: access.LendingTest(i),
 		})
 	}
 	return logins, nil

@@ -23,18 +23,23 @@ type Access struct {
 	Subnets []net.Addr // of this host's interfaces, for samenet
 }
 
-// LendingTest returns [engine.OpenLogin.IsLent] for the open rule at an index.
-func (a Access) LendingTest(index int) func(source engine.Source, client netip.Addr) bool {
+// MatchingTest returns [engine.OpenLogin.MayMatch] for the open rule at an index.
+func (a Access) MatchingTest(index int) func(source engine.Source) bool {
 	rule := a.Rules[index]
-	return func(source engine.Source, client netip.Addr) bool {
+	return func(source engine.Source) bool {
 		isShadowedBy := func(earlier HBARule) bool {
 			isCertain := source.Resolved || !earlier.IsByName()
 			return isCertain && earlier.includesLogins(rule) && a.mayMatchSource(earlier, source)
 		}
-		if !a.mayMatchSource(rule, source) || slices.ContainsFunc(a.Rules[:index], isShadowedBy) {
-			return false
-		}
-		return !a.trustsClient(rule, source, client)
+		return a.mayMatchSource(rule, source) && !slices.ContainsFunc(a.Rules[:index], isShadowedBy)
+	}
+}
+
+// LendingTest returns [engine.OpenLogin.IsLent] for the open rule at an index.
+func (a Access) LendingTest(index int) func(source engine.Source, client netip.Addr) bool {
+	mayMatch := a.MatchingTest(index)
+	return func(source engine.Source, client netip.Addr) bool {
+		return mayMatch(source) && !a.trustsClient(a.Rules[index], source, client)
 	}
 }
 

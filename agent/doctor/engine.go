@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"strings"
@@ -8,7 +9,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/routing"
 	"github.com/witnessd/witnessd/agent/link/partner"
+	"github.com/witnessd/witnessd/internal/resolver"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -44,7 +47,25 @@ func (h host) examineInstance(ctx context.Context, c config.Instance, options Op
 			Check: c.Name + ": " + check.Name, Result: Result(check.Grade), Detail: engine.OneLine(check.Detail), Do: check.Do,
 		})
 	}
+	if database, ok := examiner.(engine.OpenLoginLister); ok {
+		found = append(found, checkGateLogins(ctx, c, database)...)
+	}
 	return found
+}
+
+// checkGateLogins warns of a login that makes the gate refuse clients. Before an upgrade, nothing else can.
+func checkGateLogins(ctx context.Context, c config.Instance, database engine.OpenLoginLister) []Finding {
+	if c.Gate.Listen == "" || c.Gate.ProxyProtocol {
+		return nil
+	}
+	host, _ := resolver.SplitHostPort(cmp.Or(c.Spec().Advertise, c.Listen()))
+	advertised, _ := resolver.FromContext(ctx).Lookup(ctx, host) // without any, all of the host's addresses count
+	login, _ := routing.FindOpenLogin(ctx, database, advertised) // the engine's checks report a database that fails
+	if login == nil {
+		return nil
+	}
+	return []Finding{Finding{Check: c.Name + ": gate logins"}.withWarning(login.Name+" needs no password from this "+
+		"host; while it is the primary, the gates refuse clients that lack this login at their own address", login.Remedy)}
 }
 
 // FixFindings converts an instance's fixes, applied or planned in a dry run, to findings.

@@ -4,6 +4,7 @@ package postgres
 
 import (
 	"errors"
+	"log/slog"
 	"net/netip"
 	"os"
 	"slices"
@@ -68,6 +69,12 @@ func TestOpenLoginLastsUntilAReload(t *testing.T) {
 	putFirst("host all all 10.0.0.0/24 trust")
 	reload()
 	wantLent("loaded", true)
+	examiner, err := NewExaminer(a.cfg, slog.New(slog.DiscardHandler))
+	check(t, err)
+	defer examiner.Close()
+	if logins, err := examiner.(engine.OpenLoginLister).ListOpenLogins(t.Context()); err != nil || len(logins) == 0 {
+		t.Errorf("the doctor finds %v, %v", logins, err)
+	}
 	putFirst("host all all 10.0.0.0/24 misspelled")
 	reload()
 	wantLent("after a reload that failed", true)

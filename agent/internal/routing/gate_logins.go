@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"slices"
@@ -218,4 +219,23 @@ func (g *loginGuard) checkLogins() []warning.Finding {
 		}
 	}
 	return nil
+}
+
+// FindOpenLogin returns a login that would make a gate on this host refuse clients, or nil. It needs no running agent.
+func FindOpenLogin(
+	ctx context.Context, database engine.OpenLoginLister, advertised []netip.Addr,
+) (*engine.OpenLogin, error) {
+	logins, err := database.ListOpenLogins(ctx)
+	if err != nil {
+		return nil, err
+	}
+	sources, err := listSources(ctx, true, nil)
+	if err != nil {
+		return nil, err
+	}
+	// Behind a NAT, the gate connects from whichever address a client has reached.
+	if slices.ContainsFunc(advertised, func(a netip.Addr) bool { return sources[a].Address.IsValid() }) {
+		maps.DeleteFunc(sources, func(a netip.Addr, _ engine.Source) bool { return !slices.Contains(advertised, a) })
+	}
+	return (&openLogins{logins: logins, sources: sources}).findMatching(), nil
 }

@@ -5,10 +5,13 @@ package doctor
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
@@ -30,6 +33,20 @@ func (x *examiner) hbaRules(ctx context.Context) (rules []pgconf.HBARule, wrong 
 		})
 	}
 	return rules, wrong, err
+}
+
+var _ engine.OpenLoginLister = (*examiner)(nil)
+
+// ListOpenLogins implements [engine.OpenLoginLister].
+func (x *examiner) ListOpenLogins(ctx context.Context) ([]engine.OpenLogin, error) {
+	if err := x.connectServer(ctx); err != nil || x.run == nil {
+		return nil, cmp.Or(err, errors.New("the server is not running"))
+	}
+	rules, err := checks.ReadNetworkRules(ctx, x.query)
+	if err != nil {
+		return nil, err
+	}
+	return rules.ListOpenLogins()
 }
 
 // wantsHBA returns the addresses from which the replication role must be accepted: the partner's, and this host's,

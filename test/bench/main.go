@@ -4,7 +4,7 @@
 //	go run ./test/bench drain     write downtime while a host with many primaries is drained
 //	go run ./test/bench idle      CPU and memory of an idle pair, also beside another release
 //	go run ./test/bench sick      throughput with a slow or hung disk on the primary, beside Patroni
-//	go run ./test/bench speed     write downtime, in turns with another release or a large database
+//	go run ./test/bench speed     write downtime or throughput, in turns with another release or a large database
 package main
 
 import (

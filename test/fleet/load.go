@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -61,6 +62,28 @@ func (p *Pair) Pgbench(ctx context.Context, clients int) (stop func() (tps float
 		}
 	})
 	return b.stop, nil
+}
+
+// MeasureThroughput runs pgbench's default workload at full speed, and returns the transactions per second.
+func (p *Pair) MeasureThroughput(ctx context.Context, clients, seconds int) (tps float64, err error) {
+	if err := p.benchTables(ctx); err != nil {
+		return 0, err
+	}
+	cmd, err := p.pgbenchCommand(ctx, "--no-vacuum", fmt.Sprintf("--time=%d", seconds),
+		fmt.Sprintf("--client=%d", clients))
+	if err != nil {
+		return 0, err
+	}
+	var output strings.Builder
+	cmd.Stdout, cmd.Stderr = &output, &output
+	if err := p.Hosts[0].fleet.outside.runInside(cmd.Run); err != nil {
+		return 0, fmt.Errorf("run pgbench: %w: %s", err, &output)
+	}
+	_, result, _ := strings.Cut(output.String(), "\ntps = ")
+	if _, err := fmt.Sscan(result, &tps); err != nil {
+		return 0, fmt.Errorf("read pgbench's result: %w: %s", err, &output)
+	}
+	return tps, nil
 }
 
 func (b *bench) stop() (float64, error) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"runtime"
 	"time"
@@ -61,8 +60,8 @@ func (l *lab) compareThroughput(ctx context.Context, runs, seconds int) error {
 		differences = append(differences, cpu[true][run]-cpu[false][run])
 		fmt.Fprintf(os.Stderr, "run %d: plain %.0f, armed %.0f µs\n", run+1, cpu[false][run], cpu[true][run])
 	}
-	plain, _ := estimateMean(cpu[false])
-	cost, margin := estimateMean(differences)
+	plain, _ := report.EstimateMean(cpu[false])
+	cost, margin := report.EstimateMean(differences)
 	table := fmt.Sprintf(`pgbench at scale %d with %d clients, in %d pairs of turns of %d s.
 
 | at %d transactions per second | CPU |
@@ -161,20 +160,4 @@ func (l *lab) readExcludedCPU() (time.Duration, error) {
 		sum += own
 	}
 	return sum, nil
-}
-
-// estimateMean returns the mean of at least two samples, and half the width of its 95 % confidence interval.
-func estimateMean(samples []float64) (mean, margin float64) {
-	n, squares := float64(len(samples)), 0.0
-	for _, s := range samples {
-		mean += s / n
-	}
-	for _, s := range samples {
-		squares += (s - mean) * (s - mean)
-	}
-	t := 1.96 + 2.4/(n-1) + 3.2/(n-1)/(n-1) // Student's t, within 1 % from five samples on
-	if few := []float64{12.71, 4.30, 3.18}; len(samples)-2 < len(few) {
-		t = few[len(samples)-2]
-	}
-	return mean, t * math.Sqrt(squares/(n-1)/n)
 }

@@ -1,6 +1,7 @@
-// Package speed compares write downtime with that of another release or of a large database.
+// Package speed compares write downtime and throughput with those of another release or of a large database.
 //
 //	go run ./test/bench speed -against DIR -load 8
+//	go run ./test/bench speed -against DIR -load 8 -throughput 60
 //	go run ./test/bench speed -gb 10 -load 8 -faults crash,switchover,host
 //
 // Each subject has its own witness and pair. They take turns, so that both meet the same machine. A missed figure is
@@ -20,8 +21,10 @@ import (
 type options struct {
 	faults            []fault
 	runs, load, gb    int
+	rounds            int // of throughput; 0: measure the faults
 	programs, against string
 	profile, logs     string
+	engine            string
 }
 
 // Run parses the flags of this mode and measures.
@@ -30,15 +33,20 @@ func Run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("bench speed", flag.ExitOnError)
 	names := flags.String("faults", "crash,switchover", "comma list of "+faultNames())
 	flags.IntVar(&o.runs, "runs", 9, "runs of each fault")
-	flags.IntVar(&o.load, "load", 0, "sessions of pgbench at full speed")
+	flags.IntVar(&o.load, "load", 0, "sessions of pgbench's workload at full speed")
+	flags.IntVar(&o.rounds, "throughput", 0, "measure throughput in this many rounds, instead of the faults")
 	flags.IntVar(&o.gb, "gb", 0, "size of a large database to compare with")
+	flags.StringVar(&o.engine, "engine", "postgres", "postgres, or mariadb without -gb, -throughput and target-stop")
 	flags.StringVar(&o.against, "against", "", "directory of another release's programs to compare with")
 	flags.StringVar(&o.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
 	flags.StringVar(&o.profile, "profile", "default", "timing profile; the other release keeps its default")
 	flags.StringVar(&o.logs, "logs", "", "directory for debug logs, which time every step; empty: none")
 	_ = flags.Parse(args) // exits on error
-	if o.runs < 1 || o.gb > 0 && o.load < 1 {
-		return errors.New("-runs must be positive, and -gb needs -load")
+	if o.runs < 1 || o.rounds < 0 || o.rounds == 1 {
+		return errors.New("-runs must be positive, and -throughput at least 2")
+	}
+	if (o.gb > 0 || o.rounds > 0) && o.load < 1 {
+		return errors.New("-gb and -throughput need -load")
 	}
 	for name := range strings.SplitSeq(*names, ",") {
 		i := slices.IndexFunc(allFaults(), func(f fault) bool { return f.name == name })
@@ -64,9 +72,13 @@ func compareSubjects(ctx context.Context, o options) error {
 		}
 	}()
 	for _, s := range subjects {
+		s.engine = o.engine
 		if err := s.start(ctx, o); err != nil {
 			return fmt.Errorf("start subject %s: %w", s.name, err)
 		}
+	}
+	if o.rounds > 0 {
+		return compareThroughput(ctx, subjects, o)
 	}
 	table := []string{"| fault | subject | write downtime | ratio | longest | armed after | prediction off by at most |"}
 	for _, f := range o.faults {

@@ -28,6 +28,7 @@ const (
 // subject is a witness with one pair.
 type subject struct {
 	name, programs, profile string
+	engine                  string
 	gb                      int // 0: a small database with PostgreSQL's default settings
 	fleet                   *fleet.Lab
 }
@@ -52,7 +53,7 @@ func (s *subject) start(ctx context.Context, o options) (err error) {
 	}
 	s.fleet, err = fleet.StartLab(ctx, fleet.Spec{
 		Options: fleet.Options{
-			Engine: "postgres", Namespaces: true, RunInMemory: true, Programs: s.programs, Log: os.Stderr, Verbose: o.logs != "",
+			Engine: s.engine, Namespaces: true, RunInMemory: true, Programs: s.programs, Log: os.Stderr, Verbose: o.logs != "",
 		},
 		Setup: setup, Policy: []string{"--profile", s.profile},
 	})
@@ -85,7 +86,7 @@ func (s *subject) measureFault(ctx context.Context, f fault, load int) (one samp
 	}
 	stopLoad := func() (float64, error) { return 0, nil }
 	if load > 0 {
-		if stopLoad, err = pair.Pgbench(ctx, load); err != nil {
+		if stopLoad, err = pair.Load(ctx, load); err != nil {
 			return one, err
 		}
 		stopLoad = sync.OnceValues(stopLoad)
@@ -124,13 +125,9 @@ func (s *subject) warmUp(ctx context.Context, loaded bool, hosts ...*fleet.Host)
 	if _, err := s.awaitArmed(ctx); err != nil {
 		return 0, err
 	}
-	for _, h := range hosts {
-		session, err := h.Session(ctx)
-		if err == nil {
-			err = errors.Join(session.Exec(ctx, "checkpoint").Close(), session.Close(ctx))
-		}
-		if err != nil {
-			return 0, fmt.Errorf("write a checkpoint on %s: %w", h.Name, err)
+	if s.engine == "postgres" {
+		if err := writeCheckpoints(ctx, hosts); err != nil {
+			return 0, err
 		}
 	}
 	delay := time.Second + rand.N(500*time.Millisecond) // spreads the faults over the heartbeat interval
@@ -141,6 +138,19 @@ func (s *subject) warmUp(ctx context.Context, loaded bool, hosts ...*fleet.Host)
 		return 0, err
 	}
 	return s.awaitArmed(ctx)
+}
+
+func writeCheckpoints(ctx context.Context, hosts []*fleet.Host) error {
+	for _, h := range hosts {
+		session, err := h.Session(ctx)
+		if err == nil {
+			err = errors.Join(session.Exec(ctx, "checkpoint").Close(), session.Close(ctx))
+		}
+		if err != nil {
+			return fmt.Errorf("write a checkpoint on %s: %w", h.Name, err)
+		}
+	}
+	return nil
 }
 
 // injectFault returns the time of the first commit after the fault.

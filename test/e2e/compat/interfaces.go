@@ -15,21 +15,25 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// features are what users of a release may rely on, one line each. A later release may only add to them.
+// features are what users of a release may rely on, one line each. A later release must announce each that it lacks.
 type features map[string]bool
 
 func (f features) add(words ...string) { f[strings.Join(words, " ")] = true }
 
-// compare returns an error that lists the features which next lacks.
-func compare(what string, old, next features) error {
+// compare returns an error that lists the features which next lacks, unless they are announced.
+func compare(what string, old, next features, announced announcement) error {
 	if len(old) == 0 {
 		return fmt.Errorf("found no %s in the old release, so nothing was compared", what)
 	}
 	missing := slices.DeleteFunc(slices.Sorted(maps.Keys(old)), func(feature string) bool { return next[feature] })
-	if len(missing) > 0 {
-		return fmt.Errorf("%s that were removed or changed:\n  %s", what, strings.Join(missing, "\n  "))
+	if broken := slices.DeleteFunc(slices.Clone(missing), announced.covers); len(broken) > 0 {
+		return fmt.Errorf("%s that were removed or changed without an upgrade step in the changelog:\n  %s", what,
+			strings.Join(broken, "\n  "))
 	}
-	fmt.Printf("  %d %s are unchanged\n", len(old), what)
+	fmt.Printf("  %d %s are unchanged\n", len(old)-len(missing), what)
+	for _, feature := range missing {
+		fmt.Println("  changed as announced:", feature)
+	}
 	return nil
 }
 
@@ -53,7 +57,7 @@ func compareInterfaces(ctx context.Context, old, next release) error {
 		before, after := features{}, features{}
 		err := errors.Join(kind.collect(old, before), kind.collect(next, after))
 		if err == nil {
-			err = compare(kind.what, before, after)
+			err = compare(kind.what, before, after, next.announced)
 		}
 		errs = append(errs, err)
 	}

@@ -48,12 +48,12 @@ func TestCompare(t *testing.T) {
 		{"gauge", "counter", "is a gauge"},
 		{"state=", "status=", "has label state"},
 	} {
-		err := compare("features", read(sample), read(strings.Replace(sample, tt.old, tt.next, 1)))
+		err := compare("features", read(sample), read(strings.Replace(sample, tt.old, tt.next, 1)), nil)
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%q changed to %q: got %v, want %q", tt.old, tt.next, err, tt.want)
 		}
 	}
-	if compare("features", features{}, features{}) == nil {
+	if compare("features", features{}, features{}, nil) == nil {
 		t.Error("an empty comparison passed")
 	}
 }

@@ -16,7 +16,10 @@ const witnessd, witnessctl, agent = "witnessd", "witnessctl", "witness-agent"
 var programs = []string{witnessd, witnessctl, agent}
 
 // release is a source tree and the programs that were built from it.
-type release struct{ name, source, bin string }
+type release struct {
+	name, source, bin string
+	announced         announcement
+}
 
 // buildRelease builds a commit below dir, or the working tree if commit is empty.
 func buildRelease(ctx context.Context, commit, dir string) (release, error) {
@@ -39,7 +42,12 @@ func buildRelease(ctx context.Context, commit, dir string) (release, error) {
 	for _, program := range programs {
 		build = append(build, "./cmd/"+program)
 	}
-	_, err := output(ctx, "go", build...)
+	changelog, err := os.ReadFile(filepath.Join(r.source, "CHANGELOG.md"))
+	if err != nil {
+		return r, err
+	}
+	r.announced = readAnnouncement(string(changelog))
+	_, err = output(ctx, "go", build...)
 	return r, err
 }
 

@@ -1506,7 +1506,7 @@ func (x *HostHealth) GetDisk() DiskCondition {
 	return DiskCondition_DISK_CONDITION_UNSPECIFIED
 }
 
-// Warning is one thing that an operator should fix. No warning prevents an automatic failover.
+// Warning is one thing that an operator should fix.
 type Warning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind of problem, in snake_case; stable across releases.

@@ -83,7 +83,7 @@ func (c calls) checkReads() {
 		c.t.Errorf("get: %v", p)
 	}
 	for i, h := range p.GetHosts() {
-		if !h.GetHeard() || !h.GetFresh() || h.GetReport().GetFenceLevel() != "engine" ||
+		if !h.GetHeard() || !h.GetFresh() || h.GetReport().GetFenceLevel() != "watchdog" ||
 			h.GetAgent().GetVersion() != "test" || h.GetHost() != []string{"a", "b"}[i] {
 			c.t.Errorf("host: %v", h)
 		}

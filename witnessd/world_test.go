@@ -337,7 +337,7 @@ func (w *world) startAgent(name string, via ...string) *host {
 			Host: name, Instance: "db", LinkAddress: name + ":7412", ServiceAddress: name + ":5432", Engine: "demo",
 			Place: []string{"rack=4", "site=north"},
 		},
-		FileKnown: true, FenceLevel: "engine",
+		FileKnown: true, FenceLevel: "watchdog",
 		Engine: &witnessv1.EngineState{Running: true, SystemId: "7", Promotable: true, Following: true},
 	}
 	go h.run(ctx)

@@ -160,10 +160,10 @@ func TestShow(t *testing.T) {
 		name string
 		pair *witnessv1.Pair
 	}{
-		{"armed", nodetest.Pair("sales", fenced("engine"), last)},
+		{"armed", nodetest.Pair("sales", fenced("watchdog"), last)},
 		{"exposed", nodetest.Pair("sales", nodetest.Exposed, fenced(""))},
 		{"unfenced", nodetest.Pair("sales", withFenceFallback)},
-		{"watchdog", nodetest.Pair("sales", fenced("engine"), func(p *witnessv1.Pair) {
+		{"watchdog", nodetest.Pair("sales", fenced("watchdog"), func(p *witnessv1.Pair) {
 			p.GetHosts()[1].GetReport().Watchdog = true
 			r := p.GetHosts()[0].GetReport()
 			r.FenceLevel, r.FenceNote = "gate", "the kernel has no nf_tables: load the module, or install a kernel with it"

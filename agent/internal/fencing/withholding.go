@@ -50,7 +50,7 @@ func (f *Instance) UpdateWithholding(
 	return d.AskPartner <= now, d.AskWitness <= now
 }
 
-// MayWithhold reports whether the instance is in a pair, and at fence level kernel or gate.
+// MayWithhold reports whether the instance is in a pair, and has the kernel fence or an exclusive gate.
 func (f *Instance) MayWithhold(s *hold.State) bool {
 	return s.File.Pair != "" && (f.kernel.on.Load() || f.o.Config.Gate.Exclusive)
 }

@@ -113,7 +113,6 @@ func features() []Action {
 		with("+small-wal", func(c *Config) { c.Setup.SmallSegments = true }),
 		with("+debian", func(c *Config) { c.Setup.Outside = isPostgres(c) }),
 		with("+slow-archive", func(c *Config) { c.Setup.Archive, c.Setup.ArchiveTakes = true, time.Second }),
-		with("+sync-disk", func(c *Config) { c.Setup.MirrorSync = "disk" }), // not the default of earlier releases
 		with("+sync-memory", func(c *Config) { c.Setup.MirrorSync = "memory" }),
 		with("+small-relay", func(c *Config) { // transactions span MariaDB's relay logs
 			lines := []string{"[mariadbd]", "max_relay_log_size=4096"}

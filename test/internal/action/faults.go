@@ -114,8 +114,7 @@ func (r *Run) recordPowerLoss(h *fleet.Host) {
 // syncsEachCommit reports whether a MariaDB host must have on disk what it has received. A replica need not, and
 // neither does the mirror of an exposed pair, which may be catching up.
 func (r *Run) syncsEachCommit(host string) bool {
-	byDefault := r.Config.Setup.MirrorSync == "" && r.Config.Releases == nil
-	if !byDefault && r.Config.Setup.MirrorSync != "disk" {
+	if r.Config.Setup.MirrorSync == "memory" || r.Config.Releases != nil { // memory was the default of 0.5.0
 		return false
 	}
 	last := r.latest()

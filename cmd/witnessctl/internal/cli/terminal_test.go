@@ -62,7 +62,7 @@ func TestWidth(t *testing.T) {
 	long := nodetest.Pair("sales", nodetest.Paused)
 	long.Pause.Reason = strings.Repeat("very ", 30) + "long"
 	report := long.GetHosts()[1].GetReport()
-	report.FenceLevel, report.FenceNote = "engine", strings.Repeat("the kernel has no nf_tables ", 5)
+	report.FenceLevel, report.FenceNote = "watchdog", strings.Repeat("the kernel has no nf_tables ", 5)
 	event := &witnessv1.Event{At: nodetest.Ago(0), Sequence: 1, PairName: "sales", Kind: "MODE_CHANGED", Cause: long.GetPause().GetReason()}
 	for _, tt := range []struct {
 		name     string

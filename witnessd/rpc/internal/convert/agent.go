@@ -150,7 +150,7 @@ func sanitizeReport(m *witnessv1.PairReport) {
 	}
 	displayTrimmer().Trim(m.ProtoReflect())
 	normalizeWarnings(m.GetEngine(), m.GetMember().GetHost())
-	normalizeRisks(m)
+	normalizeWarningList(m.GetRisks().GetWarnings(), m.GetMember().GetHost())
 	fillZeroDurations(m)
 	if rate := float64(m.GetEngine().GetCommitRate()); rate < 0 || math.IsNaN(rate) || math.IsInf(rate, 0) {
 		m.Engine.CommitRate = nil

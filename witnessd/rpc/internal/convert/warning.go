@@ -30,11 +30,6 @@ func normalizeWarnings(e *witnessv1.EngineState, host string) {
 	normalizeWarningList(e.GetWarnings(), host)
 }
 
-// normalizeRisks is normalizeWarnings for the risks.
-func normalizeRisks(m *witnessv1.PairReport) {
-	normalizeWarningList(m.GetRisks().GetWarnings(), m.GetMember().GetHost())
-}
-
 func normalizeWarningList(list []*witnessv1.Warning, host string) {
 	for _, w := range list {
 		w.Host = host

@@ -73,21 +73,15 @@ func TestRisksAreShownButRefuseNothing(t *testing.T) {
 	const critical = witnessv1.Severity_SEVERITY_CRITICAL
 	for name, c := range map[string]struct {
 		risks  *witnessv1.Risks
-		note   string
 		code   string
 		atRisk bool
 	}{
 		"reported": {&witnessv1.Risks{Warnings: []*witnessv1.Warning{{Code: "agent_unreachable", Severity: critical}}},
-			"kernel: no", "agent_unreachable", true},
-		"none yet": {&witnessv1.Risks{}, "kernel: no", "", false},
-		"level engine of release 0.5.0": {
-			&witnessv1.Risks{Warnings: []*witnessv1.Warning{{Code: "fence_fallback", Severity: critical}}},
-			"kernel: operation not permitted", "fence_fallback", true,
-		},
+			"agent_unreachable", true},
+		"none yet": {&witnessv1.Risks{}, "", false},
 	} {
 		m := &witnessv1.PairReport{
-			Pair: "id", Epoch: 1, Member: &witnessv1.Member{Host: "db1"}, Engine: &witnessv1.EngineState{},
-			FenceLevel: "engine", FenceNote: c.note, Risks: c.risks,
+			Pair: "id", Epoch: 1, Member: &witnessv1.Member{Host: "db1"}, Engine: &witnessv1.EngineState{}, Risks: c.risks,
 		}
 		for range 2 { // a heartbeat may repeat the previous message
 			r, bad := toReport(m)

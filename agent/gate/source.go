@@ -43,14 +43,22 @@ func (g *Gate) dialDatabase(ctx context.Context, n pendingClient) (net.Conn, err
 	return resolver.FromContext(ctx).Dial(ctx, dial, "tcp", g.o.Database)
 }
 
-// checkSource applies Options.CheckSource, unless the client is on this host.
+// checkSource applies Options.CheckSource, unless the client is on this host. A forwarded client must also pass at the
+// partner's address, because any program there can write a header that names another client.
 func (g *Gate) checkSource(ctx context.Context, n pendingClient, source netip.Addr) error {
-	address, _ := n.addressesForDatabase()
-	client := ipOf(address)
-	if g.o.CheckSource == nil || client == source {
+	if g.o.CheckSource == nil {
 		return nil
 	}
-	return g.o.CheckSource(ctx, source, client)
+	named, _ := n.addressesForDatabase()
+	for _, client := range []netip.Addr{ipOf(named), ipOf(n.conn.RemoteAddr())} {
+		if client == source {
+			continue
+		}
+		if err := g.o.CheckSource(ctx, source, client); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func isLoopback(address string) bool {

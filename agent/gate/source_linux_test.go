@@ -95,6 +95,7 @@ func TestLentLoginIsRefused(t *testing.T) {
 	}
 	for _, c := range []struct{ peer, named, want string }{
 		{remote, remote, remote}, {partner, remote, remote}, {partner, "127.0.0.1", partner},
+		{partner, own.String(), partner},
 	} {
 		var source, client netip.Addr
 		g := New(Options{

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -148,22 +149,22 @@ func (e *Engine) keptBinlogPrefixes(base string) []string {
 	return []string{base + keptInfix}
 }
 
-// keepBinlog links the files of a binlog that is about to be replaced into a new directory, unless it is disposable.
-func (e *Engine) keepBinlog(ctx context.Context, base string) error {
+// keepBinlog puts the files of a binlog that is about to be replaced into a new directory, unless it is disposable.
+func (e *Engine) keepBinlog(ctx context.Context, base string, keep keepFunc) error {
 	retention, err := e.inst.ReadRetention(ctx)
 	if err == nil && retention.Disposable {
 		return nil
 	}
-	files, err := binlog.Files(base)
-	if err != nil || len(files) == 0 {
-		return err
-	}
 	for _, prefix := range e.keptBinlogPrefixes(base) {
+		files, errFiles := binlog.Files(base) // The last attempt may have moved some.
+		if errFiles != nil || len(files) == 0 {
+			return errFiles
+		}
 		dir := prefix + copies.Timestamp()
 		for fsutil.Exists(dir) {
 			dir += "x"
 		}
-		if err = e.linkFiles(files, dir); err == nil {
+		if err = e.keepFiles(files, dir, keep); err == nil {
 			e.log.InfoContext(ctx, "kept the files of a binlog that is being replaced", slog.String("directory", dir))
 			return nil
 		}
@@ -171,8 +172,45 @@ func (e *Engine) keepBinlog(ctx context.Context, base string) error {
 	return fmt.Errorf("keep the binlog's files: %w", err)
 }
 
-// linkFiles durably links files into a new directory of the server's user, who controls their paths.
-func (e *Engine) linkFiles(files []string, dir string) error {
+// keepFunc gives a binlog file's content a new path.
+type keepFunc func(from, to string, isNewest bool) error
+
+// linkOnly is for a binlog that will still be read.
+func linkOnly(from, to string, _ bool) error { return os.Link(from, to) }
+
+// linkOrMove precedes a reset, which must work without hard links too: a file system may have none, and the kernel
+// refuses them for another user's file. A move needs neither time nor space, and RESET MASTER skips missing files. Only
+// the newest is copied, because the server could not start without it.
+func linkOrMove(from, to string, isNewest bool) error {
+	switch {
+	case os.Link(from, to) == nil:
+		return nil
+	case isNewest:
+		return copyFile(from, to)
+	}
+	return os.Rename(from, to)
+}
+
+// copyFile writes and syncs a new file, or leaves none.
+func copyFile(from, to string) error {
+	source, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	target, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(target, source)
+	if err = errors.Join(err, target.Sync(), target.Close()); err != nil {
+		return errors.Join(err, os.Remove(to))
+	}
+	return nil
+}
+
+// keepFiles durably puts a binlog's files into a new directory of the server's user, who controls their paths.
+func (e *Engine) keepFiles(files []string, dir string, keep keepFunc) error {
 	err := e.user.Do(func() error { return os.Mkdir(dir, 0o700) })
 	if errors.Is(err, fs.ErrPermission) && filepath.Dir(dir) == filepath.Dir(e.cfg.DataDir) { // Such as /var/lib.
 		err = errors.Join(os.Mkdir(dir, 0o700), os.Lchown(dir, e.user.UID, e.user.GID))
@@ -181,15 +219,15 @@ func (e *Engine) linkFiles(files []string, dir string) error {
 		return err
 	}
 	err = e.user.Do(func() error {
-		for _, name := range files {
-			if err := os.Link(name, filepath.Join(dir, filepath.Base(name))); err != nil {
+		for i, name := range files {
+			if err := keep(name, filepath.Join(dir, filepath.Base(name)), i == len(files)-1); err != nil {
 				return err
 			}
 		}
 		return safefile.SyncDir(dir)
 	})
 	if err != nil {
-		_ = unix.Rmdir(dir) // Links that were made do no harm, and expire.
+		_ = unix.Rmdir(dir) // Files that are there already stay until they expire.
 		return err
 	}
 	return safefile.SyncDir(filepath.Dir(dir))

@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // awaitExpiry waits until the server's binlog expires after the given number of seconds.
@@ -118,4 +121,42 @@ func TestExpiryAfterManualStart(t *testing.T) {
 	insertOption(t, a.cfg.ConfigFile, "log_bin = shop-bin")
 	a.startManually()
 	a.awaitExpiry("0")
+}
+
+// TestBinlogIsKeptWithoutLinks: files that cannot be linked neither block a reset, nor go with a pruned directory.
+func TestBinlogIsKeptWithoutLinks(t *testing.T) {
+	t.Parallel()
+	need.Root(t, "another user's files")
+	if text, _ := os.ReadFile("/proc/sys/fs/protected_hardlinks"); string(text) != "1\n" {
+		t.Skip("the kernel links any user's files")
+	}
+	a, b := newHosts(t)
+	insertOption(t, b.cfg.ConfigFile, "log_bin = shop-bin")
+	a.becomePrimary(b)
+	a.mustRelease()
+	a.awaitDeferred()
+	b.becomeMirror(a)
+	giveToRoot := func() {
+		files, err := binlog.Files(b.inst.ReadMeta().Binlog)
+		check(t, err)
+		for _, name := range files {
+			check(t, errors.Join(os.Chown(name, 0, 0), os.Chmod(name, 0o644)))
+		}
+	}
+	b.mustExec("flush local binary logs", "flush tables") // An errant transaction, for which the binlog is reset.
+	giveToRoot()
+	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") {
+		t.Errorf("the reset has cost a clone: %s", steps)
+	}
+	kept, err := filepath.Glob(b.cfg.DataDir + ".binlog.kept-*/shop-bin.0*")
+	if err != nil || len(kept) != 2 {
+		t.Fatalf("kept after the reset: %v, %v", kept, err)
+	}
+	if text, err := os.ReadFile(kept[1]); !strings.Contains(string(text), "flush tables") {
+		t.Errorf("%s lacks the last statement: %v", kept[1], err)
+	}
+
+	giveToRoot()
+	check(t, b.reclone(a))
+	b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
 }

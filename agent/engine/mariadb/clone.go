@@ -252,9 +252,9 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 	if err := f.checkTruncatedFiles(ctx); err != nil {
 		return err
 	}
-	if err := f.keepBinlog(ctx, f.withLogPaths(f.cfg.DataDir).Binlog); err != nil { // It may be the damage.
+	if err := f.keepBinlog(ctx, f.withLogPaths(f.cfg.DataDir).Binlog, linkOnly); err != nil { // It may be the damage.
 		f.log.WarnContext(ctx, "the old binlog stays only with the saved data directory", slog.Any("error", err))
-		logs = nil
+		f.replaced.accepted = false // Neither that directory nor logs outside it are deleted then.
 	}
 	u, estimate := f.summarizeDataDir(f.cfg.DataDir)
 	interim, err := f.exportExternalLogs(ctx, u, estimate)

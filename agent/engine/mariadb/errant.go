@@ -96,7 +96,7 @@ func (e *Engine) resetBinlog(ctx context.Context) error {
 // this copy would appear to lack all earlier branches.
 func (e *Engine) restartBinlog(ctx context.Context, history binlog.History, at binlog.Position) error {
 	if was := e.inst.ReadMeta(); was.Begin == "" { // A clone's binlog has nothing to keep.
-		if err := e.keepBinlog(ctx, was.Binlog); err != nil {
+		if err := e.keepBinlog(ctx, was.Binlog, linkOrMove); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -20,7 +19,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // A copy's position comes from its binlog. If only the data directory or only the binlog was reverted, or crash
@@ -142,7 +140,7 @@ func (e *Engine) killAllDumps(ctx context.Context) error {
 	return errors.Join(err, killDumps(ctx, e.adminConn, all, func(string) bool { return true }))
 }
 
-// saveBinlog links the binlog's files into a new directory. They may be a commit's only copy (rule R28).
+// saveBinlog puts the binlog's files into a new directory. They may be a commit's only copy (rule R28).
 func (e *Engine) saveBinlog(ctx context.Context) error {
 	base := e.inst.ReadMeta().Binlog
 	files, err := binlog.Files(base)
@@ -156,11 +154,5 @@ func (e *Engine) saveBinlog(ctx context.Context) error {
 	dir := prefix + strings.TrimPrefix(e.siblingDirs().AsideName(), e.cfg.DataDir)
 	e.log.WarnContext(ctx, "saving and resetting the binlog, which does not match the tables",
 		slog.String("directory", dir))
-	return e.user.Do(func() error {
-		err := os.Mkdir(dir, 0o700)
-		for _, name := range files {
-			err = cmp.Or(err, os.Link(name, filepath.Join(dir, filepath.Base(name))))
-		}
-		return cmp.Or(err, safefile.SyncDir(dir), safefile.SyncDir(filepath.Dir(dir)))
-	})
+	return e.keepFiles(files, dir, linkOrMove)
 }

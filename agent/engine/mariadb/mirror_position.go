@@ -93,8 +93,15 @@ func (p *mirrorPoller) pollStatus(
 // queryMirror reads the mirror's replication status. Calls must not overlap.
 func (p *mirrorPoller) queryMirror(ctx context.Context, e *Engine, address string) (sqlconn.ReplicaStatus, error) {
 	peer := engine.Peer{Address: address}
-	if known := e.currentPeer(); known.Address == address && known.Certificate != nil && clock.Now().After(p.nextUpdate) {
+	known := e.currentPeer()
+	pin, _ := e.inst.Pin(address) // A login reports the error.
+	mayAsk := !pin.IsKnown() || clock.Now().After(p.nextUpdate)
+	if known.Address == address && known.Certificate != nil && mayAsk {
+		peer.Host = known.Host
 		peer.Certificate = func(ctx context.Context) ([]byte, error) {
+			if err := clock.Sleep(ctx, p.nextUpdate.Sub(clock.Now())); err != nil {
+				return nil, err
+			}
 			p.nextUpdate = clock.Now().Add(pinUpdateInterval)
 			return known.Certificate(ctx)
 		}

@@ -140,7 +140,7 @@ func (e *Engine) prepareTransport(ctx context.Context, s *sqlconn.Session, peer 
 	return t, err
 }
 
-// requestFirstPin lets a probe verify even its first login, in which an impostor could request the password.
+// requestFirstPin lets a probe verify an earlier partner too, for which a login does not wait for the agent.
 func (e *Engine) requestFirstPin(ctx context.Context, peer engine.Peer) {
 	if pin, _ := e.inst.Pin(peer.Address); pin.IsKnown() {
 		return

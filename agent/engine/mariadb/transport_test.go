@@ -332,3 +332,23 @@ func TestFirstProbeIsVerified(t *testing.T) {
 		t.Errorf("the probe of a server with another certificate: %v", err)
 	}
 }
+
+// TestNewPartnerNeedsPin: while a new partner's agent does not answer, nothing connects to that partner's address.
+func TestNewPartnerNeedsPin(t *testing.T) {
+	t.Parallel()
+	a, b := newLonePrimary(t)
+	a.mustRelease()
+	a.awaitDeferred()
+	ctx := timeoutContext(t, eventTimeout)
+	_, errLogin := b.inst.ConnectPartner(ctx, a.answering(errAgentDown))
+	a.setPeer(b.answering(errAgentDown))
+	_, errPoll := a.mirror.queryMirror(ctx, a.Engine, b.Address())
+	_, errNextPoll := a.mirror.queryMirror(ctx, a.Engine, b.Address())
+	for name, err := range map[string]error{
+		"login": errLogin, "probe": b.ProbePartner(ctx, a.answering(errAgentDown)), "poll": errPoll, "next poll": errNextPoll,
+	} {
+		if !errors.Is(err, errAgentDown) {
+			t.Errorf("the %s returns %v", name, err)
+		}
+	}
+}

@@ -29,9 +29,10 @@ type Instance struct {
 	passwords background.Reader[string] // by file
 	tlsConfig background.Reader[*tls.Config]
 
-	certificates *servercert.Store
-	pinFiles     background.Reader[[]byte] // by address
-	pins         sync.Map                  // address -> Pin
+	certificates   *servercert.Store
+	pinFiles       background.Reader[[]byte] // by address
+	pins           sync.Map                  // address -> Pin
+	partnerAtStart string                    // Meta.Partner when this agent started
 
 	gateMu  sync.Mutex // held while the restart gate changes
 	metaMu  sync.Mutex // held while the metadata file changes
@@ -62,6 +63,7 @@ func New(cfg conf.Config) (*Instance, error) {
 	}
 	in := &Instance{cfg: cfg, user: user, hasLogKey: hasLogKey}
 	in.certificates = servercert.NewStore(cfg.DataDir+agentfile.TLS, user)
+	in.partnerAtStart = in.ReadMeta().Partner
 	_ = in.loadArguments() // CheckArguments retries, and reports the error.
 	return in, nil
 }

@@ -96,8 +96,25 @@ func (in *Instance) CompletePin(ctx context.Context, peer engine.Peer) error {
 	return err
 }
 
+// requireFirstPin fails until a new partner's agent has answered. An impostor could request the password in an
+// unverified login, or relay the login to the real server. An earlier partner without a stored pin replicates in clear
+// text anyway, and must go on while its agent is down.
+func (in *Instance) requireFirstPin(ctx context.Context, peer engine.Peer) error {
+	isEarlierPartner := peer.Host != "" && peer.Host == in.partnerAtStart
+	if pin, _ := in.Pin(peer.Address); pin.IsKnown() || isEarlierPartner {
+		return nil
+	}
+	if _, err := in.UpdatePin(ctx, peer); err != nil {
+		return fmt.Errorf("no login is made at %s until its agent has sent the server's certificate: %w", peer.Host, err)
+	}
+	return nil
+}
+
 // WithCurrentPin runs a login at the peer's server. It repeats the login once if an outdated pin has made it fail.
 func (in *Instance) WithCurrentPin(ctx context.Context, peer engine.Peer, logIn func() error) error {
+	if err := in.requireFirstPin(ctx, peer); err != nil {
+		return err
+	}
 	used, _ := in.Pin(peer.Address) // The login reports an unreadable one.
 	err := logIn()
 	if err == nil || !in.mayBeOutdated(peer.Address, err) {
@@ -137,7 +154,7 @@ func (in *Instance) UseTLS(cfg *mysql.Config) error {
 		case len(pin.Certificates) > 0:
 			next.TLS, err = servercert.PinningConfig(pin.Certificates)
 		default:
-			// This is the own server, or one whose agent has not answered yet. No rows or secrets are exchanged with it.
+			// This is the own server, or one for which requireFirstPin makes an exception.
 			next.TLS = &tls.Config{InsecureSkipVerify: true}
 			next.AllowFallbackToPlaintext = true
 		}

@@ -94,6 +94,7 @@ type Engine struct {
 	killed            killedWaits
 	spaceWaits        spaceWaits
 	refusal           refusal // used by the call that holds the turn
+	startFailed       bool    // likewise; true if the agent's last start of the server has failed
 	incident          incident
 	copyCheck         copyCheck
 	dump              dumpWatch

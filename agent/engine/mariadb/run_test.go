@@ -136,12 +136,12 @@ func TestByHand(t *testing.T) {
 	a.startWaitingCommit("insert into shop.t values (3, 'root')")
 	a.crash()
 	a.startManually()
-	run := a.mustObserve().Run
 	a.becomePrimary(b)
-	if got := a.mustObserve(); got.Run != run || got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld {
+	if got := a.mustObserve(); got.Role != engine.RolePrimary || got.Commits != engine.CommitsHeld {
 		t.Errorf("adopted: %+v", got)
 	}
-	b.becomeMirror(a) // The server now runs without the agent's certificate.
+	b.becomeMirror(a)
+	b.wantFinding(a.asPeer(), "", "") // Replication is encrypted and verified.
 	a.awaitState("the mirror is back", func(s engine.State) bool { return s.Mirror.Attached })
 	check(t, a.openClient("app").ExecAll(timeoutContext(t, eventTimeout), "insert into shop.t values (4, 'app')"))
 

@@ -245,7 +245,7 @@ func (e *Engine) ensureRunning(ctx context.Context, truncate bool) (*process.Run
 			return nil, err
 		}
 		e.saveEnvironment(ctx, r)
-		reason, err := e.inst.RestartReason(ctx, e.adminConn)
+		reason, err := e.findRestartReason(ctx)
 		if err != nil || reason == "" {
 			return r, err
 		}
@@ -280,8 +280,22 @@ func (e *Engine) ensureRunning(ctx context.Context, truncate bool) (*process.Run
 	return r, err
 }
 
+// findRestartReason returns why the running server must be restarted before it gets a role, or "". A manual start lacks
+// the agent's certificate, and no writer notices that restart. But it must not cost the only way to run the server.
+func (e *Engine) findRestartReason(ctx context.Context) (string, error) {
+	reason, err := e.inst.RestartReason(ctx, e.adminConn)
+	if err != nil || reason != "" || e.startFailed || !e.inst.LacksTLSAfterManualStart(ctx, e.adminConn) {
+		return reason, err
+	}
+	if canStart := cmp.Or(e.inst.CheckStartable(ctx, e.checkConn), e.checkStorage()) == nil; canStart {
+		return instance.NoCertificate, nil
+	}
+	return "", nil
+}
+
 // startAndAwait starts the server, and waits until it accepts the agent's login.
 func (e *Engine) startAndAwait(ctx context.Context, truncate bool) (*process.Run, error) {
+	e.startFailed = true
 	last, err := e.findLastOwnCommit()
 	if err != nil {
 		return nil, err
@@ -297,6 +311,7 @@ func (e *Engine) startAndAwait(ctx context.Context, truncate bool) (*process.Run
 		err = e.recordIfUnrecovered(ctx, last)
 	}
 	if err == nil {
+		e.startFailed = false
 		e.incident.ready = clock.Now()
 		e.incident.settings.RecordSuccess(e.log) // Crash recovery has ended.
 		e.advanceStamps(ctx)

@@ -193,11 +193,12 @@ func TestExistingPairGetsTLS(t *testing.T) {
 	})
 }
 
-// TestAdoptedServerGetsTLS: only a server without TLS is restarted for it, and only when its pair is created.
+// TestAdoptedServerGetsTLS: only a server without TLS is restarted for it. In an existing pair that happens neither to
+// one that accepts writes, nor to one that the agent has failed to start.
 func TestAdoptedServerGetsTLS(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	a.addOption("log_bin=own-bin\nlog_slave_updates=ON")
+	a.addOption("log_bin=own-bin\nlog_slave_updates=ON\nrpl_semi_sync_master_enabled=ON\nrpl_semi_sync_master_timeout=1")
 	a.startManually()
 	a.mustExec("create database shop")
 	v, err := instance.ParseVersion(a.queryValue("select version()"))
@@ -214,6 +215,7 @@ func TestAdoptedServerGetsTLS(t *testing.T) {
 	check(t, a.Stop(timeoutContext(t, eventTimeout)))
 	a.startManually()
 	run = a.mustObserve().Run
+	a.startFailed = true
 	a.becomePrimary(b)
 	a.mustRelease()
 	a.restartAgent()
@@ -230,6 +232,7 @@ func TestPendingRestartIsNoDifference(t *testing.T) {
 	a.mustRelease()
 	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	b.startManually()
+	b.startFailed = true // The server keeps running, like that of an earlier release.
 	b.becomeMirror(a)
 	a.mustExec("set global div_precision_increment = 5") // It proves that the hosts were compared.
 	awaitDifferences(a, b, nil, "setting_differs", ": div_precision_increment is 5 on a and 4 on b; make")

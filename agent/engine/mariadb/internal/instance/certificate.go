@@ -121,15 +121,34 @@ func hasTLS(ctx context.Context, s *sqlconn.Session) (bool, error) {
 }
 
 // needsRestartForTLS reports whether a server that is about to become a new pair's primary would get TLS from a
-// restart. A server that is in a pair already is never restarted for that.
+// restart. A server that accepts writes in a pair is never restarted for that.
 func (in *Instance) needsRestartForTLS(ctx context.Context, s *sqlconn.Session) (bool, error) {
-	if was := in.ReadMeta(); was.Role != "" || was.Torn {
+	if was := in.ReadMeta(); was.Role != "" || was.Torn || in.LossAccepted(was) {
 		return false, nil
 	}
-	found, err := s.QueryRow(ctx, "select @@global.rpl_semi_sync_master_enabled as held, "+sqlconn.ReadOnlyColumn)
-	if err != nil || found["closed"] == "1" || found["held"] == "1" {
+	found, err := s.QueryRow(ctx, "select "+sqlconn.ReadOnlyColumn)
+	if err != nil || found["closed"] == "1" {
 		return false, err
 	}
+	return in.lacksAgentCertificate(ctx, s)
+}
+
+// LacksTLSAfterManualStart reports whether somebody else has started the server, which neither accepts writes nor has
+// been given a role since, and would get TLS from a restart. Only such a server has the ID from the option files.
+func (in *Instance) LacksTLSAfterManualStart(ctx context.Context, s *sqlconn.Session) bool {
+	found, err := s.QueryRow(ctx, "select @@global.server_id as id, "+sqlconn.ReadOnlyColumn)
+	if err != nil || found["closed"] != "1" {
+		return false
+	}
+	if options, err := in.ReadOptions(ctx); err != nil || options["server_id"] != found["id"] {
+		return false
+	}
+	lacks, _ := in.lacksAgentCertificate(ctx, s) // A server that cannot be queried is left alone.
+	return lacks
+}
+
+// lacksAgentCertificate reports whether a server runs without TLS, and would get TLSArgs from the agent.
+func (in *Instance) lacksAgentCertificate(ctx context.Context, s *sqlconn.Session) (bool, error) {
 	if encrypts, err := hasTLS(ctx, s); err != nil || encrypts {
 		return false, err
 	}

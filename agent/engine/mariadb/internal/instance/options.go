@@ -241,5 +241,8 @@ func (in *Instance) RestartReason(ctx context.Context, s *sqlconn.Session) (stri
 	if needed, err := in.needsRestartForTLS(ctx, s); err != nil || !needed {
 		return "", err
 	}
-	return "it has no certificate with which to encrypt replication (ssl_cert)", nil
+	return NoCertificate, nil
 }
+
+// NoCertificate is the reason for a restart that only turns TLS on.
+const NoCertificate = "it has no certificate with which to encrypt replication (ssl_cert)"

@@ -209,6 +209,32 @@ func TestLogFullKillBeforeCrash(t *testing.T) {
 	}
 }
 
+// TestLogFullKillBetweenPolls: no poll sees the wait, but the binlog's file shows its outcome. Other kills are harmless.
+func TestLogFullKillBetweenPolls(t *testing.T) {
+	t.Parallel()
+	a, _, fill := newArmedPairWithSmallBinlogDisk(t)
+	const sleep = "select sleep(60)"
+	a.startWaitingCommit(sleep)
+	a.mustExec("kill query " + a.findSession(func(s sqlconn.Row) bool { return s["info"] == sleep }))
+	if a.mustObserve(); a.spaceWaits.lastKill() != "" {
+		t.Fatal("a kill without a wait makes the binlog suspect")
+	}
+	fill()
+	done := a.startWaitingCommit("insert into shop.t values (repeat('x', 5000))")
+	eventually(t, "the wait is killed", func() error {
+		id := a.findSession(sqlconn.Row.WaitsForSpace)
+		if id == "" {
+			return errors.New("no commit waits")
+		}
+		a.mustExec("kill query " + id)
+		return nil
+	})
+	a.awaitFailure(done)
+	if a.mustObserve(); a.spaceWaits.lastKill() == "" {
+		t.Error("the binlog is not suspect")
+	}
+}
+
 // TestFailedWriteIsNotMarked: the server keeps showing the GTID of a commit that it could not write. After a crash, a
 // mark with that GTID would keep the primary closed.
 func TestFailedWriteIsNotMarked(t *testing.T) {

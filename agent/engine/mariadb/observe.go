@@ -269,6 +269,7 @@ func (e *Engine) observePrimary(
 	}
 	state.Commits = e.commitMode(r, found, status)
 	waits.kills = status.Kills
+	waits.waiting = waits.waiting || e.hasMissedSpaceWait(ctx, found["binlog"], status.Kills)
 	e.spaceWaits.recordPoll(r.ID, waits)
 	if err := e.observeKilledWaits(ctx, r, status, all, state); err != nil {
 		return err

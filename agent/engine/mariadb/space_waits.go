@@ -39,6 +39,16 @@ func hasSpaceWait(all []sqlconn.Row) bool {
 	return slices.ContainsFunc(all, func(s sqlconn.Row) bool { return s.IsClient() && s.WaitsForSpace() })
 }
 
+// hasMissedSpaceWait detects a wait that began and was killed between two polls, by its outcome: the binlog's file ends
+// before the last commit does, because the rest is still in the buffer.
+func (e *Engine) hasMissedSpaceWait(ctx context.Context, base string, kills uint64) bool {
+	if kills == e.spaceWaits.killCount() {
+		return false
+	}
+	after, err := bytesAfterLastCommit(ctx, e.pollConn, e.inst.ResolveLog(base))
+	return err == nil && after < 0 // observeStorage reports a failing disk.
+}
+
 // settlePolls is how many polls without a wait prove that it ended by itself. One is too few: a shutdown is not counted
 // as a kill, and may end the waiting session just before the agent's.
 const settlePolls = 2
@@ -105,6 +115,12 @@ func (w *spaceWaits) recordRun(r *process.Run, meta instance.Meta) {
 func (w *spaceWaits) suspectLocked() {
 	w.killedAt = clock.Now().UTC().Format("2006-01-02 15:04 MST")
 	w.unsaved = w.killedAt
+}
+
+func (w *spaceWaits) killCount() uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.last.Kills
 }
 
 func (w *spaceWaits) lastKill() string {

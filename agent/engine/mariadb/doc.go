@@ -29,7 +29,7 @@
 // # History and discarding
 //
 // history.go reports what the copy holds, and discard.go stands before every step that removes data. power_loss.go
-// covers the files that the server does not sync, and catch_up.go the time in which a mirror does not sync.
+// and definition_sync.go cover the files that the server does not sync, and catch_up.go a mirror that does not sync.
 //
 // Copies are compared by the last sequence number of each server ID in GTID domain 0, and if those are equal, by the
 // sum of the other domains. A stopped standby that lost power while it did not sync reports only an estimate from

@@ -90,6 +90,7 @@ type Engine struct {
 	lastAcknowledging time.Time              // used only by Observe; see PollReplica
 	lastSemiSync      sqlconn.SemiSyncStatus // used only by Observe
 	commitRate        commitrate.Meter       // likewise
+	definitionSync    definitionSync         // likewise
 	relay             relayKeeper
 	killed            killedWaits
 	spaceWaits        spaceWaits

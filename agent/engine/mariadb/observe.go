@@ -165,6 +165,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 		return nil
 	}
 	e.observeHealth(ctx, r, state)
+	e.syncDefinitions(ctx, r, state)
 	state.Warnings = slices.Concat(state.Warnings, e.readinessWarnings(ctx, r, state), e.promotePlan.DeferredWarnings(),
 		e.releasePlan.DeferredWarnings(), e.notices.latestWarnings(ctx, e, r, state))
 	return nil

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
@@ -63,6 +65,34 @@ func TestDiskSync(t *testing.T) {
 	b.openEngine()
 	if got := b.mustObserve(); got.Promotable || got.History != nil {
 		t.Errorf("empty metadata counts as deleted: %+v", got)
+	}
+}
+
+// TestDefinitionsAreSynced: the health checks of both hosts sync the files of DDL.
+func TestDefinitionsAreSynced(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	awaitSameRows(t, a, b)
+	created := time.Now()
+	for _, h := range []*host{a, b} {
+		h.awaitState("has synced", func(engine.State) bool { return h.definitionSync.last.syncedUntil.After(created) })
+	}
+	for _, c := range []struct{ statement, path string }{
+		{"create database tenant", "tenant/db.opt"},
+		{"alter database shop collate latin2_bin", "shop/db.opt"},
+		{"create trigger shop.g before insert on shop.t for each row set @n = 1", "shop/t.TRG"},
+		{"drop trigger shop.g", "shop"},
+		{"drop database tenant", "."},
+	} {
+		for _, path := range b.inst.ListChangedDefinitions(time.Time{}) {
+			check(t, os.Chtimes(path, time.Time{}, created.Add(-time.Hour)))
+		}
+		a.mustExec(c.statement)
+		b.awaitPosition(a)
+		changed := b.inst.ListChangedDefinitions(created)
+		if !slices.Contains(changed, b.inst.Path(c.path)) || slices.Contains(changed, b.inst.Path("shop/t.frm")) {
+			t.Errorf("%s: the mirror would sync %v", c.statement, changed)
+		}
 	}
 }
 

@@ -133,6 +133,52 @@ func (in *Instance) SyncFilesChangedSince(since time.Time) error {
 	return err
 }
 
+// ListChangedDefinitions returns the files that define databases, tables, views and triggers, and their directories, if
+// they were changed after a time. It searches only directories that show a change, and skips those that it cannot read.
+func (in *Instance) ListChangedDefinitions(since time.Time) (paths []string) {
+	isChanged := func(path string) bool {
+		info, err := os.Stat(path)
+		return err == nil && !info.ModTime().Before(since)
+	}
+	databases, _ := os.ReadDir(in.cfg.DataDir)
+	for _, database := range databases {
+		dir := in.Path(database.Name())
+		// ALTER DATABASE writes db.opt in place. Other DDL creates or renames a file.
+		if database.Type().IsRegular() || (!isChanged(dir) && !isChanged(filepath.Join(dir, "db.opt"))) {
+			continue
+		}
+		files, err := os.ReadDir(dir)
+		if err != nil {
+			continue
+		}
+		for _, file := range files {
+			path := filepath.Join(dir, file.Name())
+			if isDefinition(path) && isChanged(path) {
+				paths = append(paths, path)
+			}
+		}
+		paths = append(paths, dir)
+	}
+	if isChanged(in.cfg.DataDir) {
+		paths = append(paths, in.cfg.DataDir)
+	}
+	return paths
+}
+
+func isDefinition(path string) bool {
+	return slices.Contains([]string{".opt", ".frm", ".par", ".TRG", ".TRN", ".isl"}, filepath.Ext(path))
+}
+
+// SyncPaths flushes the files and directories that still exist.
+func SyncPaths(paths []string) (err error) {
+	for _, path := range paths {
+		if failed := syncIfChanged(path, time.Time{}); !errors.Is(failed, fs.ErrNotExist) {
+			err = errors.Join(err, failed)
+		}
+	}
+	return err
+}
+
 func syncIfChanged(path string, since time.Time) error {
 	info, err := os.Stat(path)
 	if err != nil || info.ModTime().Before(since) || !info.IsDir() && !info.Mode().IsRegular() {

@@ -27,9 +27,10 @@ func (r *runner) pairCreate() *cobra.Command {
 primary. The other becomes its mirror (synchronous standby). INSTANCE is an instance name in the agent's
 configuration. It defaults to "main", or to the host's only instance that is not in a pair.
 
-You can name a host before its agent is installed. The output shows what the witness knows about each host,
-so that you notice a misspelled name. --wait waits for such a host too. If the time runs out, the exit code is 3
-and the pair is kept.
+A MariaDB primary without a binlog or TLS is restarted; run witness-agent doctor there first.
+
+You can name a host before its agent is installed. --wait waits for such a host too. If the time runs out, the
+exit code is 3 and the pair is kept.
 
 Repeating the command with the same hosts is not an error.`,
 		Example: `  witnessctl pair create sales --host db1 --host db2 --profile patient

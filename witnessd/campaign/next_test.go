@@ -284,6 +284,16 @@ func TestExposedPairIsLeft(t *testing.T) {
 	}
 }
 
+func TestRefusalNamesAKnownLoss(t *testing.T) {
+	f := newFleet(t, 1, campaign.Drain)
+	p := f.pairs[0]
+	p.Record.Right = pair.RightSole
+	p.Watch.Seen[0].Report.Engine.Durability.LostAsPrimary = "a binlog filter"
+	if bad := f.c.Refusal(p, f.now); bad == nil || !strings.Contains(bad.Detail, "a: a binlog filter") {
+		t.Errorf("refusal %+v", bad)
+	}
+}
+
 // TestPrimaryOnItsWay checks that a host is not empty while another procedure moves a primary to it.
 func TestPrimaryOnItsWay(t *testing.T) {
 	f := newFleet(t, 1, campaign.Drain)

@@ -1,6 +1,7 @@
 package campaign
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -82,8 +83,8 @@ func (c Campaign) checkSwitchover(p Pair, now pair.Instant) *pair.Refusal {
 		return bad
 	}
 	if !armedOrPaused(r) { // clients would have to wait for the mirror to catch up
-		return &pair.Refusal{Reason: pair.ReasonExposed, Do: "see witnessctl pair explain " + r.Name,
-			Detail: fmt.Sprintf("its mirror %s is not synchronized yet", r.Mirror)}
+		detail := cmp.Or(pair.ExplainKnownLoss(r, p.Watch), fmt.Sprintf("its mirror %s is not synchronized yet", r.Mirror))
+		return &pair.Refusal{Reason: pair.ReasonExposed, Detail: detail, Do: "see witnessctl pair explain " + r.Name}
 	}
 	return nil
 }

@@ -24,6 +24,15 @@ func (w *Watch) findArmingBlocker(r *Record) HostID {
 	return ""
 }
 
+// ExplainKnownLoss returns why a warning keeps the pair from being armed, or "".
+func ExplainKnownLoss(r Record, w Watch) string {
+	h := w.findArmingBlocker(&r)
+	if h == "" {
+		return ""
+	}
+	return fmt.Sprintf("pair is exposed, because a failover could lose rows: %s: %s", h, w.knownLossOf(&r, h))
+}
+
 // checkKnownLoss refuses a mirror that reports missing or damaged rows, unless an operator accepts the loss.
 func (q *checklist) checkKnownLoss(r *Record, w *Watch) {
 	text := w.knownLossOf(r, r.Mirror)

@@ -94,11 +94,8 @@ func (q *checklist) checkRight(r Record, w Watch) {
 				return fmt.Sprintf("%s stopped with every commit on the mirror", r.Primary)
 			case accepted:
 				return "an operator accepted the loss"
-			case r.Right == RightSole && w.findArmingBlocker(&r) != "":
-				h := w.findArmingBlocker(&r)
-				return fmt.Sprintf("pair is exposed, because a failover could lose rows: %s: %s", h, w.knownLossOf(&r, h))
 			case r.Right == RightSole:
-				return "pair is exposed: the mirror may lack acknowledged commits"
+				return cmp.Or(ExplainKnownLoss(r, w), "pair is exposed: the mirror may lack acknowledged commits")
 			}
 			return "replication is synchronous"
 		})

@@ -62,11 +62,19 @@ func (e *Engine) logCountError(err error) {
 	}
 }
 
-// watchLogSettings tells the counter whether the server logs canceled waits. It returns no warnings, but runs as a
-// warning source because it reads the configuration files.
+// watchLogSettings tells the counter whether the server logs canceled waits, and in which words. It returns no
+// warnings, but runs as a warning source because it reads the configuration files.
 func (e *Engine) watchLogSettings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
-	if why, err := canceled.FindSuppression(ctx, ask, r.PID); err == nil { // A rejoin checks again.
-		e.canceled.SetSuppression(why)
+	why, err := canceled.FindSuppression(ctx, ask, r.PID)
+	if err != nil {
+		return nil // A rejoin checks again.
+	}
+	e.canceled.SetSuppression(why)
+	if why == "" {
+		return nil
+	}
+	if err := e.canceled.LoadTranslations(ctx, ask); err != nil {
+		e.log.DebugContext(ctx, "could not read the translations of the server's messages", slog.Any("error", err))
 	}
 	return nil
 }

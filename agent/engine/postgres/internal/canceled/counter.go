@@ -56,8 +56,9 @@ type Counter struct {
 	DataDir string
 	Boot    string // the kernel's boot ID
 
-	unconfirmed atomic.Int64
-	suppression atomic.Pointer[string]
+	unconfirmed  atomic.Int64
+	suppression  atomic.Pointer[string]
+	translations atomic.Pointer[translations] // nil until LoadTranslations has succeeded
 
 	mu           sync.Mutex
 	loaded       bool
@@ -174,7 +175,7 @@ func (c *Counter) readLocked(path string) (found Tally) {
 	log := &c.state.Log
 	path = cmp.Or(path, log.Path)
 	var err error
-	if found.Count, err = log.read(); errors.Is(err, errTruncated) && c.state.Boot != c.Boot {
+	if found.Count, err = log.read(c.translations.Load()); errors.Is(err, errTruncated) && c.state.Boot != c.Boot {
 		err = nil // A power cut takes the end of the log with it, but the saved count stands for that part.
 	}
 	if err == nil && path != log.Path {

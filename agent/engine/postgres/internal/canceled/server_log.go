@@ -4,7 +4,6 @@ package canceled
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -96,7 +95,7 @@ func (c *cursor) seekEnd(path string) error {
 }
 
 // read advances the cursor over all complete lines, and counts the canceled waits in them.
-func (c *cursor) read() (count int64, err error) {
+func (c *cursor) read(known *translations) (count int64, err error) {
 	f, size, err := openLog(c.Path)
 	if err != nil {
 		return 0, err
@@ -117,9 +116,9 @@ func (c *cursor) read() (count int64, err error) {
 			return count, nil
 		case err != nil && !errors.Is(err, bufio.ErrBufferFull): // The message is at the start of a long line.
 			return count, err
-		case bytes.Contains(line, []byte(canceledMessage)), !c.Stopping && bytes.Contains(line, []byte(terminatedMessage)):
+		case known.contains(line, canceledMessage), !c.Stopping && known.contains(line, terminatedMessage):
 			count++
-		case bytes.Contains(line, []byte(shutdownMessage)):
+		case known.contains(line, shutdownMessage):
 			c.Stopping = true
 		}
 		c.Offset += int64(len(line))

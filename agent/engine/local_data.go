@@ -28,6 +28,8 @@ type LocalData struct {
 	Tables     []string // unlogged tables that have rows
 	Slots      []string // logical slots that would stay behind
 	Incomplete bool     // there may be more
+	// HasUnlogged is set if there are unlogged relations, even empty ones, so that any write can outdate Tables.
+	HasUnlogged bool
 }
 
 // IsEmpty reports whether nothing was found.

@@ -31,6 +31,7 @@ func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (fo
 		found.Slots, slotsErr = logical.Checker{Instance: e.inst}.ListLeftBehind(ctx, e.warningConn.Bind(r), q.Mirror)
 	}
 	found.Tables, err = e.listFilledTables(ctx, r, q.IsDisposable)
+	found.HasUnlogged = e.inst.Unlogged.HasAny()
 	for _, names := range []*[]string{&found.Tables, &found.Slots} {
 		if len(*names) > engine.MaxLocalNames {
 			*names, found.Incomplete = (*names)[:engine.MaxLocalNames], true

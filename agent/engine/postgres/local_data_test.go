@@ -45,6 +45,9 @@ func TestLocalTables(t *testing.T) {
 		if got := strings.TrimPrefix(strings.Join(found.Tables, ","), prefix); got != step.want || found.Incomplete {
 			t.Errorf("after %s: found %+v, want %q", step.sql, found, step.want)
 		}
+		if !found.HasUnlogged {
+			t.Errorf("after %s: no unlogged relation was seen", step.sql)
+		}
 	}
 
 	c.mustExec(`do $$ begin for i in 1..20 loop

@@ -25,7 +25,7 @@ const (
 	restFactor   = 20
 	// lookTimeout is below the default release timeout, so that a failed switchover names its cause.
 	lookTimeout = 20 * time.Second
-	// maxResultAge is how long a passed check stays valid while a handover prepares.
+	// maxResultAge is how long a passed check stays valid during a handover, if the server has no unlogged relations.
 	maxResultAge = time.Second
 )
 
@@ -101,16 +101,17 @@ func (c *Checker) follow(ctx context.Context, of subject, applies bool, mirror s
 	c.job.Start(ctx, c.tasks.Until(nil), func(ctx context.Context) { c.look(ctx, of, mirror) })
 }
 
-// Confirm is called after each part of a handover that can take long. If a switchover's check is no longer recent, it
+// Confirm is called after each part of a handover that can take long. If a switchover's check may be outdated, it
 // repeats the check, and fails unless that passes again.
 func (c *Checker) Confirm(ctx context.Context, peer engine.Peer) error {
 	if !peer.Switchover {
 		return nil
 	}
 	c.mu.Lock()
-	of, recent := c.subject, c.o.Clock().Sub(c.ended) < maxResultAge
+	of := c.subject
+	isValid := !c.result.HasUnlogged && c.o.Clock().Sub(c.ended) < maxResultAge
 	c.mu.Unlock()
-	if of.Check == "" || recent || c.look(ctx, of, peer.Address) {
+	if of.Check == "" || isValid || c.look(ctx, of, peer.Address) {
 		return nil
 	}
 	return errors.New("the switchover was aborted, because it might discard unlogged rows or logical slots")

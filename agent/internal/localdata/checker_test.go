@@ -19,6 +19,7 @@ type bench struct {
 	t *testing.T
 
 	now     hold.Instant
+	created bool // the table exists
 	filled  bool
 	err     error
 	queries []engine.LocalDataQuery
@@ -27,6 +28,7 @@ type bench struct {
 
 func (b *bench) ListLocalData(_ context.Context, q engine.LocalDataQuery) (found engine.LocalData, _ error) {
 	b.queries = append(b.queries, q)
+	found.HasUnlogged = b.created
 	if b.filled && !q.IsDisposable("shop.public.cart") {
 		found.Tables = []string{"shop.public.cart"}
 	}
@@ -106,6 +108,18 @@ func TestFailedLookDoesNotPass(t *testing.T) {
 		b.err = errors.New("too many connections")
 		b.updateAfter(0, hold.LocalDataOrder{Check: "p1"})
 		b.wantEvents(false)
+	})
+}
+
+func TestHandoverAlwaysLooksAtAnEmptyTableAgain(t *testing.T) {
+	withBench(t, func(b *bench) {
+		b.created = true
+		b.updateAfter(0, hold.LocalDataOrder{Check: "p1"})
+		b.filled = true
+		if b.Confirm(b.t.Context(), engine.Peer{Switchover: true}) == nil {
+			b.t.Error("the first row was missed")
+		}
+		b.wantEvents(true, false)
 	})
 }
 

@@ -69,6 +69,18 @@ func (f *Files) List(dataDir string) (map[string][]Relation, error) {
 	return found, nil
 }
 
+// HasAny reports whether the last List has seen an unlogged relation, with or without pages.
+func (f *Files) HasAny() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, l := range f.listings {
+		if len(l.filenodes) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // refresh returns a listing that is current.
 func (l listing) refresh(dir string) (listing, error) {
 	info, err := os.Stat(dir)

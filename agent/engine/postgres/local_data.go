@@ -5,12 +5,14 @@ package postgres
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
@@ -40,6 +42,37 @@ func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (fo
 	err = cmp.Or(slotsErr, err)
 	found.Incomplete = found.Incomplete || err != nil
 	return found, err
+}
+
+// checkFirstRestart fails if the restart with which a primary joins its pair would empty unlogged tables. A server that
+// has been in the pair must be brought under control anyway. unfit is the reason for the restart.
+func (e *Engine) checkFirstRestart(ctx context.Context, r *postmaster.Run, unfit string) error {
+	if e.inst.HasGate() {
+		return nil
+	}
+	tables, err := e.listFilledTables(ctx, r, func(string) bool { return false })
+	if err != nil || len(tables) == 0 {
+		return err
+	}
+	return fmt.Errorf("%s, and a restart by the agent would empty unlogged tables (%s); restart the server yourself with "+
+		"that corrected, which keeps their rows", unfit, textlist.JoinFew(tables))
+}
+
+// checkFirstStart is checkFirstRestart for a stopped primary. After a crash, any start empties the tables.
+func (e *Engine) checkFirstStart(ctx context.Context) error {
+	if e.inst.HasGate() {
+		return nil
+	}
+	relations, err := e.inst.Unlogged.List(e.cfg.DataDir)
+	if err != nil || len(relations) == 0 {
+		return err
+	}
+	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
+	if err != nil || c.State != "shut down" {
+		return err
+	}
+	return errors.New("a start by the agent would empty the unlogged tables; start the server yourself, and the agent " +
+		"adopts it with their rows")
 }
 
 // listFilledTables stops looking once it has more than [engine.MaxLocalNames].

@@ -57,6 +57,30 @@ func TestLocalTables(t *testing.T) {
 	}
 }
 
+func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	a.startedByHand("max_wal_senders = 1")
+	a.mustExec("create unlogged table cart as select 1 n")
+	check(t, appendText(a.inst.Path("postgresql.conf"), "max_wal_senders = 5\n"))
+	wantRefusal := func(text string) {
+		t.Helper()
+		err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer())
+		if err == nil || !strings.Contains(err.Error(), text) {
+			t.Fatalf("got %v, want a refusal with %q", err, text)
+		}
+	}
+	wantRefusal("public.cart")
+	a.byHand("stop")
+	wantRefusal("start the server yourself")
+
+	a.startedByHand()
+	check(t, a.Promote(timeoutContext(t, eventTimeout), b.asPeer()))
+	if n := a.queryValue("select count(*) from cart"); n != "1" {
+		t.Errorf("%s rows are left", n)
+	}
+}
+
 func TestLocalSlots(t *testing.T) {
 	t.Parallel()
 	synchronizes := findTestedMajor(t) >= 17

@@ -20,8 +20,7 @@ const header = `# Warning codes
 <!-- written by: go test ./agent/internal/warning -update -->
 
 These are the codes that agents report. [Readiness](readiness.md#warnings) explains severities and effects.
-Each warning's own text names the details and the remedy. A warning does not turn automatic failover off, but its cause
-may make a failover fail.
+Each warning's own text names the details and the remedy.
 `
 
 func describeEffects(k *Kind) string {

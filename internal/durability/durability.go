@@ -17,8 +17,6 @@ type Findings struct {
 	AwaitsCheck bool
 	// Unreplicated warns that the mirror may lack rows although it has the primary's whole WAL or binlog.
 	Unreplicated string
-	// Unlogged is like Unreplicated, but warns of unlogged tables, which may be empty.
-	Unlogged string
 	// LostAsPrimary and LostAsMirror are the critical warnings that prevent arming in each role; see [PreventsArming].
 	LostAsPrimary, LostAsMirror string
 	// Unchecked is set if checks have no result, so that the absence of a warning means nothing.
@@ -34,17 +32,14 @@ var unconfirmed = []string{
 	commitsUnchecked,
 }
 
-const (
-	commitsUnchecked = "commits_unchecked"
-	unloggedTables   = "unlogged_tables"
-)
+const commitsUnchecked = "commits_unchecked"
 
 // split lists the warnings that each host is the primary of some databases. They count as Unconfirmed: a handover
 // raises them itself while it moves one database after another, and ends only when all have moved.
 var split = []string{"databases_split", "groups_split"}
 
 var unreplicated = []string{
-	"standby_damaged", "definitions_differ", "definitions_unchecked",
+	"standby_damaged", "unlogged_tables", "definitions_differ", "definitions_unchecked",
 	"binlog_suspect", "binlog_filter", "binlog_format", "filter_record_failed", "promoted_with_filter",
 	"replication_filter",
 	"database_not_joined", "database_not_mirrored", "database_suspended", "group_left_behind", "group_missing",
@@ -123,7 +118,7 @@ func IsUnchecked(code string) bool { return slices.Contains(unchecked, code) }
 // Codes returns every code that this package knows.
 func Codes() []string {
 	return slices.Concat(unconfirmed, unreplicated, unchecked, harmless, symptoms, lostOnPrimary, lostOnMirror,
-		unprovedOnMirror, split, []string{unloggedTables})
+		unprovedOnMirror, split)
 }
 
 // Add takes one warning into account.
@@ -142,8 +137,6 @@ func (f *Findings) Add(code string, critical bool, text string) {
 		if critical {
 			f.Failing = cmp.Or(f.Failing, text, code)
 		}
-	case code == unloggedTables:
-		f.Unlogged = cmp.Or(f.Unlogged, text, code)
 	case IsUnconfirmed(code), slices.Contains(split, code):
 		if f.Unconfirmed == "" || f.AwaitsCheck {
 			f.Unconfirmed, f.AwaitsCheck = cmp.Or(text, code), code == commitsUnchecked

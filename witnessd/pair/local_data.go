@@ -91,6 +91,7 @@ func (d *LocalData) refuse(r *Record) *Refusal {
 // restart by itself until its look has found nothing. For an upgrade and for a drill's plug, the witness waits.
 func (w *Watch) localDataCheck(r *Record) LocalDataCheck {
 	primary := &w.lastKnown(*r, r.Primary).Report
+	cannotWait := primary.ShuttingDown || primary.Health.Disk.IsSick()
 	if primary.LocalData == nil || w.epochEnding(*r) {
 		return LocalDataCheck{}
 	}
@@ -101,7 +102,7 @@ func (w *Watch) localDataCheck(r *Record) LocalDataCheck {
 		}
 		return LocalDataCheck{}
 	}
-	movesPrimary := isPlannedSwitchover(p, primary) && p.Step == StepRelease
+	movesPrimary := p.Kind == KindSwitchover && p.Step == StepRelease && !p.LeavesSick && !cannotWait
 	restartsPrimary := p.Kind == KindRestart && p.Target == r.Primary
 	preparesUpgrade := p.Kind == KindUpgrade && (p.Step == StepCheck || p.Step == StepExpose)
 	needsLook := movesPrimary || restartsPrimary || preparesUpgrade
@@ -109,21 +110,6 @@ func (w *Watch) localDataCheck(r *Record) LocalDataCheck {
 		return LocalDataCheck{}
 	}
 	return LocalDataCheck{ID: fmt.Sprintf("%s/%v", p.ID, p.Step), KeepsSlots: !movesPrimary}
-}
-
-// isPlannedSwitchover reports whether a procedure is a switchover that has the time to look for local data.
-func isPlannedSwitchover(p *Procedure, primary *Report) bool {
-	cannotWait := p.LeavesSick || primary.ShuttingDown || primary.Health.Disk.IsSick()
-	return p.Kind == KindSwitchover && !cannotWait
-}
-
-// hasFoundNoLocalRows reports whether a primary that has handed over could do so only after a look without findings.
-func (w *Watch) hasFoundNoLocalRows(r *Record) bool {
-	p, primary := r.Procedure, &w.lastKnown(*r, r.Primary).Report
-	if p == nil || p.AcceptDiscard || primary.LocalData == nil {
-		return false
-	}
-	return isPlannedSwitchover(p, primary) && primary.LocalData.refuse(r) == nil
 }
 
 // readLocalDataCheck reports whether the running operation may stop the primary, or else why it must end. While the

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/durability"
 	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -108,34 +107,6 @@ func TestNewLookEndsTheOperation(t *testing.T) {
 				}
 			})
 		}
-	}
-}
-
-func TestEmptyUnloggedTableIsNoLoss(t *testing.T) {
-	warns := withFindings(durability.Findings{Unlogged: "cart"})
-	stopped := func(r *pair.Report) { r.Engine.Stopped = true }
-	for name, c := range map[string]struct {
-		accept    bool
-		change    func(*pair.Report)
-		isUnknown bool
-	}{
-		"the look has passed":   {false, func(*pair.Report) {}, false},
-		"the loss was accepted": {true, func(*pair.Report) {}, true},
-		"the host shuts down":   {false, func(r *pair.Report) { r.ShuttingDown = true }, true},
-		"the look was skipped":  {false, withLocalData(filledTable), true},
-		"an older agent":        {false, func(r *pair.Report) { r.LocalData = nil }, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			l := leaderWithLocalData(t, pair.LocalData{})
-			l.sendReport("a", withLocalData(pair.LocalData{}), warns)
-			l.mustSubmit(pair.SwitchoverRequest{AcceptDiscard: c.accept})
-			l.sendReport("a", withLocalData(pair.LocalData{}), withRelease(true), stopped, c.change)
-			l.sendReport("b", partnerReleased(true))
-			l.wantEpoch("b", 2)
-			if cost := l.r.Cost; cost.LossMore != c.isUnknown {
-				t.Errorf("cost %+v", cost)
-			}
-		})
 	}
 }
 

@@ -250,10 +250,8 @@ func (w *Watch) heedWarnings(r *Record, l loss, hosts ...HostID) loss {
 			return l.withdraw(doubt{kind: unconfirmedRows, host: h, detail: text})
 		}
 	}
-	unloggedAreEmpty := l.proof == provedByHandover && w.hasFoundNoLocalRows(r)
 	for _, h := range hosts {
-		findings := &w.lastKnown(*r, h).durability
-		if text := cmp.Or(findings.Unreplicated, either(unloggedAreEmpty, "", findings.Unlogged)); text != "" {
+		if text := w.lastKnown(*r, h).durability.Unreplicated; text != "" {
 			return l.withdraw(doubt{kind: unreplicatedRows, host: h, detail: text})
 		}
 	}
@@ -266,7 +264,6 @@ func (s *LastReport) trackDurability(previous durability.Findings) {
 	s.durability = s.Report.Engine.Durability
 	if s.Report.Engine.Stopped || s.durability.Unchecked {
 		s.durability.Unreplicated = cmp.Or(s.durability.Unreplicated, previous.Unreplicated)
-		s.durability.Unlogged = cmp.Or(s.durability.Unlogged, previous.Unlogged)
 		// Every new primary awaits its first check. An unrelated check that keeps failing must not preserve that.
 		isChecked := previous.AwaitsCheck && s.Report.Engine.Primary && !s.Report.Engine.Stopped
 		if s.durability.Unconfirmed == "" && !isChecked {

@@ -94,9 +94,6 @@ func (e *Engine) adoptOrStart(ctx context.Context) (*postmaster.Run, error) {
 	if ours := r != nil && r.Governed() && fsutil.Exists(e.inst.Path(pgconf.StandbySignal)); err == nil && !ours {
 		err = managers.CheckTakeover(e.inst)
 	}
-	if err == nil && r == nil {
-		err = e.checkFirstStart(ctx)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -134,11 +131,8 @@ func (e *Engine) adoptOrStart(ctx context.Context) (*postmaster.Run, error) {
 func (e *Engine) adoptPrimary(ctx context.Context, r *postmaster.Run) (unfit string, err error) {
 	began := clock.Now()
 	unfit, err = e.checker.FitToAdopt(ctx, e.actionConn.Bind(r))
-	if err != nil {
-		return "", err
-	}
-	if unfit != "" {
-		return unfit, e.checkFirstRestart(ctx, r, unfit)
+	if err != nil || unfit != "" {
+		return unfit, err
 	}
 	held, err := e.standbyNames(ctx, r)
 	if err != nil {

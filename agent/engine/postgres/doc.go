@@ -10,6 +10,8 @@
 //   - witness/rest.conf, included at the end of postgresql.conf, names a synchronous standby that cannot exist
 //     (commits are "held for nobody"). A manually promoted server acknowledges no commit.
 //
+// Only a new pair's primary with unlogged rows starts without standby.signal, once (keepUnloggedRows).
+//
 // The agent starts the server with witness/run.conf as its config_file. Only that file releases commits or holds them
 // for the real mirror. No other start reads it, and it is removed from postmaster.opts, which "pg_ctl restart" uses.
 // Permission to commit therefore ends with the run, which is the lifetime of one postmaster.

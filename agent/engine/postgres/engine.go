@@ -125,6 +125,7 @@ type Engine struct {
 	startSettings copies.StartSettings
 	applyDelay    time.Duration    // for the next start
 	preload       []pgconf.Setting // overrides shared_preload_libraries in the next start
+	isNewPrimary  bool             // the next start is that of a new pair's primary
 }
 
 // New returns an engine for an instance. It changes nothing on disk or in a running server, because an agent that

@@ -5,22 +5,22 @@ package postgres
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/unlogged"
 )
 
-// ListLocalData implements [engine.LocalDataLister]. The agent always starts a server as a standby, which empties its
+// ListLocalData implements [engine.LocalDataLister]. The agent restarts a server as a standby, which empties its
 // unlogged tables. A server without such tables and without slots of its own is sent no query, so one that no longer
 // answers can still be left.
 func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (found engine.LocalData, err error) {
@@ -44,23 +44,10 @@ func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (fo
 	return found, err
 }
 
-// checkFirstRestart fails if the restart with which a primary joins its pair would empty unlogged tables. A server that
-// has been in the pair must be brought under control anyway. unfit is the reason for the restart.
-func (e *Engine) checkFirstRestart(ctx context.Context, r *postmaster.Run, unfit string) error {
-	if e.inst.HasGate() {
-		return nil
-	}
-	tables, err := e.listFilledTables(ctx, r, func(string) bool { return false })
-	if err != nil || len(tables) == 0 {
-		return err
-	}
-	return fmt.Errorf("%s, and a restart by the agent would empty unlogged tables (%s); restart the server yourself with "+
-		"that corrected, which keeps their rows", unfit, textlist.JoinFew(tables))
-}
-
-// checkFirstStart is checkFirstRestart for a stopped primary. After a crash, any start empties the tables.
-func (e *Engine) checkFirstStart(ctx context.Context) error {
-	if e.inst.HasGate() {
+// keepUnloggedRows lets a new pair's primary start without the recovery that would empty its unlogged tables. That is
+// as safe as adopting a running primary: it holds all commits, and awaitReady restores standby.signal.
+func (e *Engine) keepUnloggedRows(ctx context.Context) error {
+	if !e.isNewPrimary {
 		return nil
 	}
 	relations, err := e.inst.Unlogged.List(e.cfg.DataDir)
@@ -68,11 +55,10 @@ func (e *Engine) checkFirstStart(ctx context.Context) error {
 		return err
 	}
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
-	if err != nil || c.State != "shut down" {
+	if err != nil || c.State != "shut down" { // After a crash, any start empties them.
 		return err
 	}
-	return errors.New("a start by the agent would empty the unlogged tables; start the server yourself, and the agent " +
-		"adopts it with their rows")
+	return e.writeGate(func(files *owner.Files) error { return files.Remove(pgconf.StandbySignal) })
 }
 
 // listFilledTables stops looking once it has more than [engine.MaxLocalNames].

@@ -4,12 +4,14 @@ package postgres
 
 import (
 	"errors"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/internal/tablelist"
 )
 
@@ -59,25 +61,28 @@ func TestLocalTables(t *testing.T) {
 
 func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
 	t.Parallel()
-	a, b := newHosts(t)
-	a.startedByHand("max_wal_senders = 1")
-	a.mustExec("create unlogged table cart as select 1 n")
-	check(t, appendText(a.inst.Path("postgresql.conf"), "max_wal_senders = 5\n"))
-	wantRefusal := func(text string) {
-		t.Helper()
-		err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer())
-		if err == nil || !strings.Contains(err.Error(), text) {
-			t.Fatalf("got %v, want a refusal with %q", err, text)
-		}
-	}
-	wantRefusal("public.cart")
-	a.byHand("stop")
-	wantRefusal("start the server yourself")
-
-	a.startedByHand()
-	check(t, a.Promote(timeoutContext(t, eventTimeout), b.asPeer()))
-	if n := a.queryValue("select count(*) from cart"); n != "1" {
-		t.Errorf("%s rows are left", n)
+	for _, state := range []string{"stopped", "needs a restart"} {
+		t.Run(state, func(t *testing.T) {
+			t.Parallel()
+			a, b := newHosts(t)
+			a.startedByHand("max_wal_senders = 1")
+			a.mustExec("create unlogged table cart as select 1 n")
+			check(t, appendText(a.inst.Path("postgresql.conf"), "max_wal_senders = 5\n"))
+			if state == "stopped" {
+				a.byHand("stop")
+			}
+			a.becomePrimary(b)
+			if n := a.queryValue("select count(*) from cart"); n != "1" {
+				t.Errorf("%s rows are left", n)
+			}
+			if _, err := os.Stat(a.inst.Path(pgconf.StandbySignal)); err != nil {
+				t.Errorf("the next start would be as a primary: %v", err)
+			}
+			if got := a.observeState().Commits; got != engine.CommitsHeld {
+				t.Errorf("commits are %v, want held", got)
+			}
+			b.becomeMirror(a)
+		})
 	}
 }
 

@@ -103,7 +103,10 @@ func (e *Engine) startForPromotion(ctx context.Context, a *attempt) (err error) 
 	if err := e.checkSystemID(ctx, a); err != nil {
 		return err
 	}
-	if a.run, err = e.adoptOrStart(ctx); err != nil {
+	e.isNewPrimary = a.peer.Mark.IsZero() && !e.inst.HasGate()
+	a.run, err = e.adoptOrStart(ctx)
+	e.isNewPrimary = false
+	if err != nil {
 		return err
 	}
 	if err := unlessLocked(e.queryRole, e.readRoleFromFiles)(ctx, a); err != nil {

@@ -27,7 +27,7 @@ import (
 )
 
 // startStandby starts the server as a standby that holds all commits, and returns once its process runs. Every start
-// goes through it; a primary is promoted afterwards.
+// goes through it; a primary is promoted afterwards, except for the start that keepUnloggedRows describes.
 func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postmaster.Run, error) {
 	if err := e.clearFormerServer(ctx); err != nil {
 		return nil, err
@@ -78,6 +78,9 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	began, err := output.Stat()
 	if err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
+	}
+	if err := e.keepUnloggedRows(ctx); err != nil {
+		return nil, err
 	}
 	cmd := e.serverCommand(output, slices.Concat(raised, diagnostic))
 	return e.launchServer(ctx, cmd, func(r *postmaster.Run) { r.LogFrom = began.Size() })

@@ -12,13 +12,18 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 var _ engine.OpenLoginLister = (*Engine)(nil)
 
-// lastReloadSQL returns the time of the last reload, and whether pg_hba.conf has an error that makes a reload fail.
+// lastReloadSQL returns the time of the last reload, whether pg_hba.conf has an error that makes a reload fail, and
+// whether it was edited since.
 const lastReloadSQL = `select extract(epoch from pg_conf_load_time()),
-	exists (select from pg_hba_file_rules where error is not null and type is null)`
+	exists (select from pg_hba_file_rules where error is not null and type is null),
+	(pg_stat_file(current_setting('hba_file'))).modification > pg_conf_load_time()`
+
+var errRulesNotLoaded = errors.New("pg_hba.conf has an error or was edited; correct it, and reload the server")
 
 // loadedRules remembers the rules that the server has loaded. A rule that is deleted from pg_hba.conf stays in force
 // until a reload succeeds, but PostgreSQL no longer shows it.
@@ -26,18 +31,25 @@ type loadedRules struct {
 	mu       sync.Mutex
 	reloaded string // as lastReloadSQL returns it
 	rules    checks.NetworkRules
+	isKnown  bool
 }
 
-// update returns the rules that the file had at the last reload that succeeded.
-func (l *loadedRules) update(inFile checks.NetworkRules, reloaded string, hasErrors bool) checks.NetworkRules {
+// update returns the rules that the file had at the last reload that succeeded. It fails if this process has never seen
+// the file in a state that the server has loaded.
+func (l *loadedRules) update(inFile checks.NetworkRules, lastReload sqlconn.Row) (checks.NetworkRules, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	isFirst := l.reloaded == ""
-	if isFirst || (reloaded != l.reloaded && !hasErrors) {
-		l.rules = inFile
-	}
+	reloaded, hasErrors, isEdited := lastReload.Text(0), lastReload.Bool(1), lastReload.Bool(2)
+	wasReloaded := l.reloaded != "" && reloaded != l.reloaded
+	isLoaded := wasReloaded || (l.reloaded == "" && !isEdited)
 	l.reloaded = reloaded
-	return l.rules
+	if isLoaded && !hasErrors {
+		l.rules, l.isKnown = inFile, true
+	}
+	if !l.isKnown {
+		return l.rules, errRulesNotLoaded
+	}
+	return l.rules, nil
 }
 
 // ListOpenLogins implements [engine.OpenLoginLister]. It includes the rules that a reload would add.
@@ -58,7 +70,11 @@ func (e *Engine) ListOpenLogins(ctx context.Context) ([]engine.OpenLogin, error)
 	if err != nil {
 		return nil, err
 	}
-	loaded, errLoaded := e.loadedRules.update(inFile, rows[0].Text(0), rows[0].Bool(1)).ListOpenLogins()
+	inServer, err := e.loadedRules.update(inFile, rows[0])
+	if err != nil {
+		return nil, err
+	}
+	loaded, errLoaded := inServer.ListOpenLogins()
 	pending, errPending := inFile.ListOpenLogins()
 	return slices.Concat(pending, loaded), errors.Join(errLoaded, errPending)
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 )
@@ -21,6 +22,8 @@ func TestListOpenLogins(t *testing.T) {
 	for _, h := range []*host{a, b} {
 		name := h.queryValue("show hba_file")
 		rules, err := os.ReadFile(name)
+		check(t, err)
+		_, err = h.ListOpenLogins(timeoutContext(t, eventTimeout)) // The agent has seen the loaded rules.
 		check(t, err)
 		check(t, os.WriteFile(name, append([]byte("host all all 10.0.0.0/24 trust\n"), rules...), 0o600))
 		logins, err := h.ListOpenLogins(timeoutContext(t, eventTimeout))
@@ -66,6 +69,7 @@ func TestOpenLoginLastsUntilAReload(t *testing.T) {
 			t.Errorf("%s: lent is %t, want %t", when, got, want)
 		}
 	}
+	wantLent("before the edit", false)
 	putFirst("host all all 10.0.0.0/24 trust")
 	reload()
 	wantLent("loaded", true)
@@ -80,6 +84,11 @@ func TestOpenLoginLastsUntilAReload(t *testing.T) {
 	wantLent("after a reload that failed", true)
 	putFirst("host all all 10.0.0.0/24 scram-sha-256")
 	wantLent("corrected, but not reloaded", true)
+	check(t, os.Chtimes(name, time.Time{}, time.Now().Add(time.Minute))) // The server shows whole seconds.
+	a.loadedRules = loadedRules{}
+	if _, err := a.ListOpenLogins(timeoutContext(t, eventTimeout)); !errors.Is(err, errRulesNotLoaded) {
+		t.Errorf("a new agent takes the edited file for loaded: %v", err)
+	}
 	reload()
 	wantLent("reloaded", false)
 }

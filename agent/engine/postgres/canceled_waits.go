@@ -41,7 +41,10 @@ func (e *Engine) observeCanceledWaits(ctx context.Context, r *postmaster.Run, at
 			Run: r.ID, PID: r.PID, At: at, Released: state.Commits == engine.CommitsAlone,
 			Flushed: pgwal.LSN(state.Position.Offset), Confirmed: pgwal.LSN(state.Mirror.Confirmed.Offset),
 		}
-		update = func() error { return w.Observe(s) }
+		update = func() error {
+			e.loadTranslations(context.WithoutCancel(ctx), r)
+			return w.Observe(s)
+		}
 		state.Mirror.CanceledWaits = w.Unconfirmed() > 0 && !s.Released
 		if state.Mirror.CanceledWaits {
 			state.Warnings = append(state.Warnings, warning.CanceledWaits.With(
@@ -62,19 +65,20 @@ func (e *Engine) logCountError(err error) {
 	}
 }
 
-// watchLogSettings tells the counter whether the server logs canceled waits, and in which words. It returns no
-// warnings, but runs as a warning source because it reads the configuration files.
-func (e *Engine) watchLogSettings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
-	why, err := canceled.FindSuppression(ctx, ask, r.PID)
-	if err != nil {
-		return nil // A rejoin checks again.
-	}
-	e.canceled.SetSuppression(why)
-	if why == "" {
-		return nil
-	}
-	if err := e.canceled.LoadTranslations(ctx, ask); err != nil {
+// loadTranslations must precede the first read of the server log, which would otherwise skip translated messages.
+func (e *Engine) loadTranslations(ctx context.Context, r *postmaster.Run) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if err := e.canceled.LoadTranslations(ctx, e.observeConn.Bind(r)); err != nil {
 		e.log.DebugContext(ctx, "could not read the translations of the server's messages", slog.Any("error", err))
+	}
+}
+
+// watchLogSettings tells the counter whether the server logs canceled waits. It returns no warnings, but runs as a
+// warning source because it reads the configuration files.
+func (e *Engine) watchLogSettings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
+	if why, err := canceled.FindSuppression(ctx, ask, r.PID); err == nil { // A rejoin checks again.
+		e.canceled.SetSuppression(why)
 	}
 	return nil
 }

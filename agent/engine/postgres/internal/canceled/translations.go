@@ -42,10 +42,7 @@ func (c *Counter) LoadTranslations(ctx context.Context, ask sqlconn.QueryFunc) e
 	}
 	found := translations{}
 	for _, file := range files {
-		catalog, err := os.ReadFile(file)
-		if err != nil {
-			return err
-		}
+		catalog, _ := os.ReadFile(file) // The server cannot use an unreadable one either.
 		for _, message := range []string{canceledMessage, terminatedMessage, shutdownMessage} {
 			if text := findTranslation(catalog, message); len(text) > 0 {
 				found[message] = append(found[message], bytes.Clone(text))

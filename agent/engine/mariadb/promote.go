@@ -183,8 +183,13 @@ func (e *Engine) prepareServing(ctx context.Context) error {
 	if err == nil {
 		_, err = e.inst.CheckVersion(found["version"])
 	}
-	if err != nil || found["closed"] == "1" || found["held"] == "1" {
+	if err != nil || found["closed"] == "1" {
 		return err
+	}
+	if found["held"] == "1" { // A commit may wait, which only the risk of a restart justifies.
+		if reason, err := e.inst.RestartReason(ctx, e.adminConn); err != nil || reason == "" {
+			return err
+		}
 	}
 	was := e.inst.ReadMeta()
 	if was.Role != "" && was.SystemID != "" {

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -219,7 +220,7 @@ func (e *Engine) keepFiles(files []string, dir string, keep keepFunc) error {
 		return err
 	}
 	err = e.user.Do(func() error {
-		for i, name := range files {
+		for i, name := range slices.Backward(files) { // If the newest cannot be copied, no other has moved.
 			if err := keep(name, filepath.Join(dir, filepath.Base(name)), i == len(files)-1); err != nil {
 				return err
 			}

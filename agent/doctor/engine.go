@@ -65,7 +65,8 @@ func checkGateLogins(ctx context.Context, c config.Instance, database engine.Ope
 		return nil
 	}
 	return []Finding{Finding{Check: c.Name + ": gate logins"}.withWarning(login.Name+" needs no password from this "+
-		"host; while it is the primary, the gates refuse clients that lack this login at their own address", login.Remedy)}
+		"host; while it is the primary, the gates refuse every user, even with a password, from addresses that lack this "+
+		"login", login.Remedy)}
 }
 
 // FixFindings converts an instance's fixes, applied or planned in a dry run, to findings.

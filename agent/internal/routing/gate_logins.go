@@ -214,7 +214,7 @@ func (g *loginGuard) checkLogins() []warning.Finding {
 	for _, c := range connections {
 		if login := result.findLent(c); login != nil {
 			text := fmt.Sprintf("the gate connects from %s, where %s needs no password; while this host is the primary, "+
-				"the gates refuse clients that lack this login at their own address", c.source, login.Name)
+				"the gates refuse every user, even with a password, from addresses that lack this login", c.source, login.Name)
 			return []warning.Finding{{Certain: true, Warning: warning.GateRefusesClients.With(text, login.Remedy)}}
 		}
 	}

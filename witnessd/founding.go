@@ -73,8 +73,8 @@ func (n *Node) logNotFounding(reason error) {
 // nothing if it loses its data later.
 func Found(c Config, log *slog.Logger) error {
 	if slices.ContainsFunc(c.Nodes, func(n NodeConfig) bool { return n.ID != c.Node }) {
-		return errors.New("the configuration lists other nodes, which would found another witness: start all of them " +
-			"instead, or delete nodes from the configuration")
+		return errors.New("the configuration lists other nodes; just start this node: it rejoins their witness, or founds " +
+			"one with them if all are empty")
 	}
 	if err := c.CheckRecovery(); err != nil {
 		return err

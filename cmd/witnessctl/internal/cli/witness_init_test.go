@@ -131,8 +131,8 @@ func TestWitnessInitAgain(t *testing.T) {
 func TestWitnessInitRefuses(t *testing.T) {
 	o := newCertFixture(t)
 	for line, want := range map[string]string{
-		"":                       "three or five nodes; 0",
-		"w1 w2":                  "three or five nodes; 2",
+		"":                       "three or five nodes, not 0",
+		"w1 w2":                  "three or five nodes, not 2",
 		"w1 w2 w1":               "given twice",
 		"10.0.0.1 w2 w3":         "n1=10.0.0.1",
 		"w1:7400 w2 w3":          "address of a node",

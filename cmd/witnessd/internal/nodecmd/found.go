@@ -29,7 +29,7 @@ func foundCommand() *cobra.Command {
 				return err
 			}
 			if err := witnessd.Found(c, offlineLogger(cmd, c.Log)); err != nil {
-				return fmt.Errorf("found a witness: %w", err)
+				return fmt.Errorf("no witness was created: %w", err)
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is now the only node of a new witness; start it\n", c.Node)
 			return err

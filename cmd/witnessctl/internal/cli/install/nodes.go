@@ -78,8 +78,9 @@ func (i *Installer) ParseNodes(args []string) error {
 		return usage.Errorf("--join needs at least one NODE")
 	}
 	if !i.Join && len(i.nodes) != 3 && len(i.nodes) != 5 {
-		return &usage.Error{Text: fmt.Sprintf("a witness needs three or five nodes; %d were named", len(i.nodes)),
-			Remedy: "for example: witnessctl witness init witness1 witness2 witness3"}
+		return &usage.Error{Text: fmt.Sprintf("a witness needs three or five nodes, not %d", len(i.nodes)),
+			Remedy: "for example: witnessctl witness init witness1 witness2 witness3; " +
+				"for a single node, see witnessd found --help"}
 	}
 	return nil
 }

@@ -3,6 +3,7 @@
 package drift
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -12,8 +13,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/facts"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 // Description is what the partner receives, as JSON.
@@ -25,6 +28,29 @@ type Description struct {
 	// Keys is nil if the server has no key file, or if it could not be read.
 	Keys     *Keys     `json:"keys,omitempty"`
 	Accounts *Accounts `json:"accounts,omitempty"`
+	// Certificate tells where ssl_cert comes from. An agent of 0.5.0 leaves it empty.
+	Certificate string `json:"certificate,omitempty"`
+}
+
+// Values of [Description].Certificate.
+const (
+	certificateOwn   = "own"
+	certificateAgent = "agent"
+	certificateUnset = "unset"
+)
+
+// offersTLS reports what have_ssl is in the server, which can differ from the described value; see readVariables.
+func (d Description) offersTLS() bool {
+	return d.Certificate == certificateAgent || d.Settings["have_ssl"].Value == "YES"
+}
+
+// hasOwnCertificate reports whether a server that offers TLS has its certificate from the administrator.
+func (d Description) hasOwnCertificate() bool {
+	if d.Certificate != "" {
+		return d.Certificate == certificateOwn
+	}
+	v, err := instance.ParseVersion(d.Version)
+	return err == nil && !v.HasAutomaticTLS()
 }
 
 // Keys has the fingerprints of the file of file_key_management, and of each key unless the file is encrypted.
@@ -35,14 +61,20 @@ type Keys struct {
 
 // Variables that a description has in a form of its own.
 const (
-	scheduler = "event_scheduler"
-	keyFile   = "file_key_management_filename"
+	scheduler   = "event_scheduler"
+	certificate = "ssl_cert"
+	keyFile     = "file_key_management_filename"
 )
 
-// asFacts adds the keys, in the form that both hosts have. Two encrypted files can differ although their keys do not,
-// so their difference is not critical.
+// asFacts adds the certificate and the keys, in the form that both hosts have. Two encrypted files can differ although
+// their keys do not, so their difference is not critical.
 func (d Description) asFacts(other Description) facts.Host {
 	h := d.Host
+	if d.offersTLS() && other.offersTLS() {
+		h.Settings = maps.Clone(h.Settings)
+		delete(h.Settings, "have_ssl")
+		h.Settings[certificate] = facts.Certificate(d.hasOwnCertificate())
+	}
 	if h.Installed == nil {
 		return h
 	}
@@ -111,7 +143,8 @@ func newPolicy(primary Description) facts.Policy {
 		return err == nil && n < primary.PeakConnections
 	}
 	isEmpty := func(_, mirror string) bool { return mirror == "" }
-	return append(exemptions(),
+	policy := append(facts.Policy{facts.CertificateRule(certificate)}, exemptions()...)
+	return append(policy,
 		facts.Critical("max_connections", belowPeak, "the primary's clients would not all fit"),
 		facts.Critical("have_ssl", facts.PrimaryIs("YES"), "clients that require TLS would be refused"),
 		facts.Critical("require_secure_transport", facts.PrimaryIs("OFF"), "clients without TLS would be refused"),
@@ -158,10 +191,15 @@ func Compare(own Description, partner engine.Partner) (all []Finding, compared b
 		primary, mirror = other, own
 	}
 	found := facts.Compare(primary.asFacts(mirror), mirror.asFacts(primary), newPolicy(primary))
+	remedy := "make the hosts equal, also in the option files"
+	if slices.ContainsFunc(found.Critical, func(d facts.Difference) bool { return d.Name == certificate }) {
+		remedy += ": set ssl_cert and ssl_key on " + mirror.Name + " too, and run witnessctl pair restart " +
+			shell.Quote(cmp.Or(partner.Pair, "NAME")) + " --accept-warnings"
+	}
 	all = []Finding{
 		{warning.LibraryMissing, found.Missing, "install on " + mirror.Name + " what " + primary.Name +
 			" has; the server reads keys only when it starts"},
-		{warning.SettingIncompatible, found.Critical, "make the hosts equal, also in the option files"},
+		{warning.SettingIncompatible, found.Critical, remedy},
 		{warning.SettingDiffers, found.Other, facts.AcceptRemedy},
 	}
 	return slices.DeleteFunc(all, func(f Finding) bool { return len(f.Differences) == 0 }), true

@@ -62,3 +62,46 @@ func TestFormatOffsets(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// TestCertificates: have_ssl is named only if it differs in the servers, and otherwise the certificate is.
+func TestCertificates(t *testing.T) {
+	describe := func(version, haveSSL, source string) Description {
+		return Description{Certificate: source, Host: facts.Host{
+			Version: version, Settings: map[string]facts.Setting{"have_ssl": {Value: haveSSL}},
+		}}
+	}
+	const older, newer = "10.11.6", "11.8.2"
+	own, agent := describe(older, "YES", certificateOwn), describe(older, "DISABLED", certificateAgent)
+	none, agentOnNewer := describe(older, "DISABLED", certificateUnset), describe(newer, "YES", certificateAgent)
+	const unverifiable = "setting_incompatible differs from a: ssl_cert is your certificate on a and a generated " +
+		"certificate on b, so clients that verify the certificate could not connect"
+	for _, tt := range []struct {
+		name            string
+		primary, mirror Description
+		want            string // the start of the codes and texts
+	}{
+		{"own on both", own, own, ""},
+		{"the agent's on both", agent, agent, ""},
+		{"a mirror that has not restarted yet", agent, none, ""},
+		{"a mirror after a major upgrade", agent, agentOnNewer, ""},
+		{"own on the primary", own, agent, unverifiable},
+		{"own on the primary, with automatic TLS", describe(newer, "YES", certificateOwn), agentOnNewer, unverifiable},
+		{"own on the mirror", agent, own, "setting_differs differs from a: ssl_cert is a generated certificate on a"},
+		{"no TLS on the mirror", own, none, "setting_incompatible differs from a: have_ssl is YES on a"},
+		{"an older agent", describe(older, "YES", ""), agent, unverifiable},
+		{"an older agent, with automatic TLS", describe(newer, "YES", ""), agentOnNewer, ""},
+	} {
+		text, err := tt.primary.Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		tt.mirror.Mirror = true
+		var got strings.Builder
+		for _, w := range Warnings(tt.mirror, engine.Partner{Self: "b", Host: "a", Description: text}) {
+			got.WriteString(w.Code + " " + w.Text)
+		}
+		if !strings.HasPrefix(got.String(), tt.want) || (tt.want == "" && got.Len() > 0) {
+			t.Errorf("%s: got %q, want %q", tt.name, got.String(), tt.want)
+		}
+	}
+}

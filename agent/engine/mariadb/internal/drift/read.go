@@ -107,9 +107,18 @@ func (d *reading) readVariables(ctx context.Context) error {
 	d.Mirror = d.variables["read_only"] != "OFF"
 	d.Version, _, _ = strings.Cut(d.variables["version"], "-")
 	d.Series = d.Version[:max(0, strings.LastIndexByte(d.Version, '.'))]
-	// The hosts get the agent's certificate one restart at a time, so only what the options give the server is compared.
+	switch file := d.variables[certificate]; {
+	case d.inst.IsAgentCertificate(file):
+		d.Certificate = certificateAgent
+	case file == "" && d.variables["ssl_key"] == "": // The key's file may hold the certificate too.
+		d.Certificate = certificateUnset
+	default:
+		d.Certificate = certificateOwn
+	}
+	// The hosts get the agent's certificate one restart at a time. A partner that has no TLS yet, whose agent may be of
+	// 0.5.0, must not see a difference in that.
 	if v, err := instance.ParseVersion(d.Version); err == nil && !v.HasAutomaticTLS() &&
-		d.inst.IsAgentCertificate(d.variables["ssl_cert"]) {
+		d.Certificate == certificateAgent {
 		d.Settings["have_ssl"] = facts.Setting{Value: "DISABLED"}
 	}
 	return nil

@@ -272,6 +272,25 @@ func TestLockouts(t *testing.T) {
 	}
 }
 
+// TestGeneratedCertificate: ssl is on in a server with the agent's certificate, so only the certificate differs.
+func TestGeneratedCertificate(t *testing.T) {
+	own, agent := SettingValue{Now: "on"}, SettingValue{Now: "off", ByAgent: true}
+	for _, tt := range []struct {
+		primary, mirror SettingValue
+		want            string // the start of the code and text of the only difference
+	}{
+		{own, agent, "clients_locked_out ssl_cert_file is your certificate on "},
+		{agent, own, "setting_differs ssl_cert_file is a generated certificate on "},
+	} {
+		serves, follows := hostPair()
+		serves.Settings["ssl"], follows.Settings["ssl"] = tt.primary, tt.mirror
+		found := compareFacts(serves, follows)
+		if len(found) != 1 || !strings.HasPrefix(found[0].Code+" "+found[0].What, tt.want) || found[0].command != "" {
+			t.Errorf("found %+v, want %q and no command", found, tt.want)
+		}
+	}
+}
+
 // TestFixRules checks that running the printed commands in a shell removes the difference, for arbitrary rules
 // and names.
 func TestFixRules(t *testing.T) {

@@ -64,7 +64,8 @@ func newPolicy(serves, follows Description) facts.Policy {
 			return !slices.Contains(follows.Installed, file)
 		})
 	}
-	return append(exemptions(),
+	policy := append(facts.Policy{facts.CertificateRule(certificateFile)}, exemptions()...)
+	return append(policy,
 		facts.Critical("data_checksums", facts.Always, "a former primary cannot be rewound, and needs a clone"),
 		facts.Critical("ssl", facts.PrimaryIs("on"), "clients that require TLS would be refused"),
 		facts.Critical("wal_level", facts.PrimaryIs("logical"), "logical replication would stop"),
@@ -72,6 +73,13 @@ func newPolicy(serves, follows Description) facts.Policy {
 		facts.Critical("session_preload_libraries local_preload_libraries", uninstalled,
 			"sessions would fail to load a library that is not installed"),
 	)
+}
+
+const certificateFile = "ssl_cert_file"
+
+// offersTLS reports whether ssl is on in the server, by its own configuration or by the agent's.
+func (d Description) offersTLS() bool {
+	return d.Settings["ssl"].Now == "on" || d.Settings["ssl"].ByAgent
 }
 
 // asFacts converts a description. other is the partner's, and decides what both hosts have described.
@@ -90,6 +98,10 @@ func (d Description) asFacts(other Description) facts.Host {
 		default:
 			h.Settings[name] = facts.Setting{Value: v.Now, Unit: v.suffix(), Alias: canonicalForm(name, v.Now)}
 		}
+	}
+	if d.offersTLS() && other.offersTLS() {
+		delete(h.Settings, "ssl")
+		h.Settings[certificateFile] = facts.Certificate(!d.Settings["ssl"].ByAgent)
 	}
 	for name := range other.Settings { // A custom setting is described only where it is set.
 		if _, known := d.Settings[name]; !known && d.Settings != nil && isCustom(name) {
@@ -138,11 +150,15 @@ func compareFacts(serves, follows Description) (all []Difference) {
 		all = append(all, d)
 	}
 	var tls, critical []facts.Difference
-	remedy := "make the hosts equal"
+	remedy, tlsRemedy := "make the hosts equal", "turn TLS on"
 	for _, d := range found.Critical {
-		if d.Name == "ssl" { // It has had this code since before the others had one.
+		switch d.Name {
+		case "ssl": // It has had this code since before the others had one.
 			tls = append(tls, d)
-		} else {
+		case certificateFile:
+			tls = append(tls, d)
+			tlsRemedy = "set ssl_cert_file, ssl_key_file and ssl = on on " + follows.Host + " too, and reload"
+		default:
 			critical = append(critical, d)
 		}
 	}
@@ -151,7 +167,7 @@ func compareFacts(serves, follows Description) (all []Difference) {
 			"there; if that host is the primary, first switch over with --accept-warnings"
 	}
 	add("libraries", warning.LibraryMissing, found.Missing, "install on "+follows.Host+" what "+serves.Host+" has")
-	add("TLS", warning.ClientsLockedOut, tls, "turn TLS on")
+	add("TLS", warning.ClientsLockedOut, tls, tlsRemedy)
 	add("incompatible settings", warning.SettingIncompatible, critical, remedy)
 	add("settings and files", warning.SettingDiffers, found.Other, facts.AcceptRemedy)
 	return all

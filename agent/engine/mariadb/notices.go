@@ -106,7 +106,7 @@ func (e *Engine) findNotices(ctx context.Context, primary bool) (found []engine.
 		}
 		emptied, errEmptied := e.describeEmptiedFiles()
 		add(warning.FilesEmptied, emptied, "switch over if the mirror has them, or repeat the statements that wrote them")
-		accounts, errAccounts := s.AccountWarnings(ctx, e.cfg.User)
+		accounts, errAccounts := s.PrimaryAccountWarnings(ctx, e.cfg.User)
 		found = append(found, accounts...)
 		return errors.Join(err, errEmptied, errAccounts, e.notices.scanTables(ctx, s)) // Last: it may take long.
 	})

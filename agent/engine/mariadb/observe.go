@@ -59,7 +59,9 @@ func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 		e.observeFiles(ctx, &state)
 	}
 	if r != nil && state.Role != engine.RolePrimary && !e.unpaired.Load() {
-		state.Writable = e.mayAcceptWrites(ctx, r)
+		e.observeWriters(ctx, r, &state)
+	} else {
+		e.notices.writers.uncheckedSince = time.Time{}
 	}
 	e.observeStamps(ctx, &state)
 	e.lastPosition = state.Position

@@ -192,11 +192,13 @@ func TestChecks(t *testing.T) {
 
 	a.mustExec("create role inner_role", "create role outer_role", "grant read_only admin on *.* to inner_role",
 		"grant inner_role to outer_role", "create user webshop", "grant outer_role to webshop",
+		"create user cron@localhost", "grant outer_role to cron@localhost",
 		"create table shop.ledger (n int primary key) engine = aria with system versioning")
 	a.restartAgent()
 	a.becomePrimary(b)
 	a.awaitDeferred()
-	if w := a.awaitWarning("read_only_bypass", "'webshop'@'%'"); strings.Contains(w.Text, "'app'") || w.NotReady {
+	// The standbys report the accounts that other hosts can use.
+	if w := a.awaitWarning("read_only_bypass", "'cron'@'localhost'"); strings.Contains(w.Text, "'%'") || w.NotReady {
 		t.Errorf("%+v", w)
 	}
 	a.awaitWarning("non_transactional_tables", "shop.ledger")

@@ -3,14 +3,19 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
-	"log/slog"
+	"errors"
+	"fmt"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -39,6 +44,9 @@ type standbyWriters struct {
 	rounds  background.Poller[writersResult]
 	last    writersResult // the last that was not a failure
 	started bool
+
+	failure        error     // of the latest check
+	uncheckedSince time.Time // since when a replicating standby has had no valid result; zero otherwise
 }
 
 // writersResult is the outcome of one check. The zero value is a failure.
@@ -47,6 +55,7 @@ type writersResult struct {
 	began   time.Time
 	took    time.Duration
 	writers string // "": none
+	err     error
 
 	changes   int64     // the server's count of statements that change privileges
 	changedAt time.Time // when that count was first seen
@@ -59,8 +68,33 @@ func (w writersResult) isRereadDue(now time.Time) bool {
 	return now.Sub(w.readAt) >= min(w.readAt.Sub(w.changedAt), grantsRereadInterval)
 }
 
-// mayAcceptWrites reports whether a client on another host may be able to write on a server that is not a primary.
-func (e *Engine) mayAcceptWrites(ctx context.Context, r *process.Run) bool {
+// observeWriters reports whether a client on another host may be able to write on a server that is not a primary, and
+// why. Both come from one result, so the warning lasts as long as readers are kept out.
+func (e *Engine) observeWriters(ctx context.Context, r *process.Run, state *engine.State) {
+	const effect = "the role endpoints and the kernel fence, where it is used, keep readers off this standby, because "
+	w := &e.notices.writers
+	writers, isKnown := e.pollWriters(ctx, r)
+	state.Writable = !isKnown || writers != ""
+	if isKnown || !state.Following {
+		w.uncheckedSince = time.Time{}
+	} else if w.uncheckedSince.IsZero() {
+		w.uncheckedSince = clock.Now()
+	}
+	switch {
+	case writers != "":
+		warn(state, warning.ReadOnlyBypass.With(effect+writers+" may write despite read_only",
+			sqlconn.ReadOnlyBypassRemedy))
+	case !w.uncheckedSince.IsZero() && clock.Since(w.uncheckedSince) > maxWritersInterval: // Not after every start.
+		warn(state, warning.ReadOnlyBypass.With(
+			fmt.Sprint(effect, "its accounts could not be checked: ", cmp.Or(w.failure, errWritersSlow)),
+			"run witness-agent doctor on this host"))
+	}
+}
+
+var errWritersSlow = errors.New("the query takes too long")
+
+// pollWriters starts a check if one is due. It returns the last result for this run, and whether that is still valid.
+func (e *Engine) pollWriters(ctx context.Context, r *process.Run) (writers string, isKnown bool) {
 	w := &e.notices.writers
 	last := w.last
 	var done chan struct{}
@@ -90,25 +124,25 @@ func (e *Engine) mayAcceptWrites(ctx context.Context, r *process.Run) bool {
 		case <-ctx.Done():
 		}
 	}
-	w.started = true
+	w.started, w.failure = true, found.err
 	if found.run == r.ID {
-		if found.writers != "" && found.writers != w.last.writers {
-			e.log.WarnContext(ctx, "keeping readers out of this standby, because they could write despite read_only",
-				slog.String("through", found.writers))
+		if found.writers == "" && w.last.writers != "" {
+			e.log.InfoContext(ctx, "admitting readers to this standby again")
 		}
 		w.last = found
 	}
-	isRecent := w.last.run == r.ID && clock.Since(w.last.began) <= timeouts.Scale(ctx, writersMaxAge)
-	return !isRecent || w.last.writers != ""
+	if w.last.run != r.ID {
+		return "", false
+	}
+	return w.last.writers, clock.Since(w.last.began) <= timeouts.Scale(ctx, writersMaxAge)
 }
 
-// findWriters is one check, and renews the last result if it still holds. It returns no error, because the other checks
-// report a server that cannot be queried.
+// findWriters is one check, and renews the last result if it still holds.
 func (e *Engine) findWriters(ctx context.Context, r *process.Run, last writersResult) writersResult {
 	began := clock.Now()
 	changes, err := e.checkConn.CountPrivilegeChanges(ctx)
 	if err != nil {
-		return writersResult{}
+		return writersResult{err: err}
 	}
 	found := last
 	if last.run != r.ID || last.changes != changes {
@@ -117,7 +151,7 @@ func (e *Engine) findWriters(ctx context.Context, r *process.Run, last writersRe
 	if found.readAt.IsZero() || found.isRereadDue(began) {
 		writers, err := e.checkConn.RemoteWriters(ctx)
 		if err != nil {
-			return writersResult{}
+			return writersResult{err: err}
 		}
 		found.writers, found.readAt = textlist.JoinFew(writers), began
 	}

@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -57,8 +58,11 @@ func TestWritableStandby(t *testing.T) {
 			t.Errorf("%s goes unnoticed: %+v", statement, got)
 		}
 	}
-	isWritable := func(s engine.State) bool { return s.Writable }
-	isReadOnly := func(s engine.State) bool { return !s.Writable }
+	warns := func(s engine.State) bool {
+		return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.Code == "read_only_bypass" })
+	}
+	isWritable := func(s engine.State) bool { return s.Writable && warns(s) }
+	isReadOnly := func(s engine.State) bool { return !s.Writable && !warns(s) }
 	for _, c := range []struct{ allow, forbid string }{
 		{"grant all on *.* to webshop", "alter user webshop account lock"},
 		{"alter user webshop account unlock", "revoke read_only admin on *.* from webshop"},
@@ -78,6 +82,7 @@ func TestWritableStandby(t *testing.T) {
 	if !b.mustObserve().Writable {
 		t.Error("readers are admitted before the accounts are checked")
 	}
+	b.awaitWarning("read_only_bypass", "roles_mapping")
 	b.mustExec("set sql_log_bin = 0", "rename table mysql.moved to mysql.roles_mapping")
 	b.awaitState("is read-only again", isReadOnly)
 

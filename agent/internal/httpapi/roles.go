@@ -206,6 +206,7 @@ type page struct {
 	Replica     bool     `json:"replica,omitempty"`
 	Delay       float64  `json:"delay_seconds,omitempty"`
 	CommitsWait bool     `json:"commits_wait,omitempty"`
+	ReadersNote string   `json:"readers_note,omitempty"` // why a replicating standby gets no readers
 	Gate        string   `json:"gate,omitempty"`
 	Fence       string   `json:"fence_level"`
 	FenceNote   string   `json:"fence_note,omitempty"`
@@ -231,6 +232,9 @@ func (st InstanceStatus) buildPage(now hold.Instant, snap *Snapshot) page {
 	}
 	if lag, known := st.lagBytes(now); known {
 		p.Lag = &lag
+	}
+	if st.isFollowing() && s.Engine.Writable {
+		p.ReadersNote = "this standby might accept writes, so it gets no readers; see witness-agent status"
 	}
 	return p
 }

@@ -264,6 +264,13 @@ func TestPage(t *testing.T) {
 	if body := newBoard(st).sendRequest("GET", "/mirror").Body.String(); strings.Contains(body, "lag_bytes") {
 		t.Errorf("an unknown lag is shown: %s", body)
 	}
+	for _, writable := range []bool{false, true} {
+		st.Status.Engine.Writable = writable
+		body := newBoard(st).sendRequest("GET", "/replica").Body.String()
+		if strings.Contains(body, "readers_note") != writable {
+			t.Errorf("writable is %t: %s", writable, body)
+		}
+	}
 }
 
 // scrapeMetric returns a metric of the only instance, or NaN if it is missing.

@@ -69,6 +69,9 @@ func TestSwitchoverAndWarnings(t *testing.T) {
 					bad != nil && (bad.Reason != test.want || !strings.Contains(bad.Detail, "the cause")) {
 					t.Errorf("refusal %+v, want reason %q", bad, test.want)
 				}
+				if test.name == "mirror's check fails" && bad != nil && strings.Contains(bad.Do, "--interrupt") {
+					t.Errorf("the remedy restarts the primary: %s", bad.Do)
+				}
 			})
 		}
 	}

@@ -50,7 +50,10 @@ func (req RestartRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) 
 	}
 	waived := waivers{warnings: req.AcceptWarnings, discard: req.AcceptDiscard}
 	if bad := switchoverRefusal(r, w, now, waived); bad != nil && target == r.Mirror {
-		if bad.Reason != ReasonWouldDiscard && w.lastKnown(r, r.Primary).Report.Engine.RestartBlocked == "" {
+		switch {
+		case bad.Reason == ReasonCheckFailed && mirror.SwitchoverBlocked != "": // A restart of the primary fixes nothing.
+			bad.Do = "fix that first: witnessctl pair show " + r.Name + " explains how"
+		case bad.Reason != ReasonWouldDiscard && w.lastKnown(r, r.Primary).Report.Engine.RestartBlocked == "":
 			bad.Do += "; --interrupt restarts the primary's database in place, with write downtime"
 		}
 		return nil, bad

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"strconv"
 	"strings"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 // Some settings let a mirror acknowledge a transaction and end up with other rows than its primary. The pair is not
@@ -25,14 +27,38 @@ import (
 
 // recordSourceFilter records the filters of the primary's binary log.
 func (f *rejoin) recordSourceFilter(ctx context.Context) error {
+	return f.askSourceFilter(ctx, f.peer, func(n *instance.Meta, filters string) { n.SourceFilter = filters })
+}
+
+// refreshSourceFilter repeats that on a replicating standby. A primary that restarts in place can gain or lose a
+// filter, and the standby's server then reconnects without a rejoin.
+func (e *Engine) refreshSourceFilter(ctx context.Context) {
+	peer := e.currentPeer()
+	if peer.Address == "" {
+		return
+	}
+	peer.Password = nil // It was valid only during the rejoin.
+	err := e.askSourceFilter(ctx, peer, func(n *instance.Meta, filters string) {
+		isRecorded := n.SourceFilter == "" || n.Filtered != "" // Otherwise no clone would follow the removal.
+		if n.Role == instance.WasMirror && isRecorded {
+			n.SourceFilter = filters
+		}
+	})
+	if err != nil { // The next round asks again, and the primary warns for as long as it has a filter.
+		e.log.DebugContext(ctx, "could not read the primary's binlog filters", slog.Any("error", err))
+	}
+}
+
+// askSourceFilter reads the filters of the primary's binary log, and lets record store them.
+func (e *Engine) askSourceFilter(ctx context.Context, peer engine.Peer, record func(*instance.Meta, string)) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, instance.PartnerTimeout, errors.New("the primary does not answer"))
 	defer cancel()
-	s, err := f.inst.ConnectPartner(ctx, f.peer)
+	s, err := e.inst.ConnectPartner(ctx, peer)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	if f.peer.Async {
+	if peer.Async {
 		ctx, cancel = context.WithTimeoutCause(ctx, timeouts.Scale(ctx, timeouts.Scale(ctx, quickQueryTimeout)), errLogBusy)
 		defer cancel()
 	}
@@ -43,7 +69,7 @@ func (f *rejoin) recordSourceFilter(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return f.inst.UpdateMeta(func(n *instance.Meta) { n.SourceFilter = filters })
+	return e.inst.UpdateMeta(func(n *instance.Meta) { record(n, filters) })
 }
 
 // recordFilters records a mirror's filters, and reports whether it needs a clone because they were removed.
@@ -75,6 +101,7 @@ func (e *Engine) observeFilters(filters []string, state *engine.State) {
 		w.Text = "the mirror acknowledges rows that it does not store: " + strings.Join(filters, ", ")
 	case was.SourceFilter != "":
 		w.Text = "the mirror does not receive all rows: its primary has " + was.SourceFilter
+		w.Remedy = "remove the setting on the primary, and restart it; this standby is then cloned"
 	default:
 		return
 	}
@@ -156,9 +183,7 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 		return append(list, checkFailed(warning.SettingsUnknown, "the server's settings", err))
 	}
 	if logFilters != "" {
-		list = append(list, warning.BinlogFilter.With(
-			"as a primary, this server acknowledges rows that no mirror receives: "+logFilters,
-			"remove the setting from the option files and restart the server"))
+		list = append(list, e.newBinlogFilterWarning(logFilters, primary))
 	}
 	if found["mode"] != "STRICT" || found["strict"] != "1" {
 		list = append(list, warning.DivergenceHidden.Fill(engine.Warning{
@@ -170,7 +195,7 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 		list = append(list, warning.CheckFailed.With("expired binlog files may never be deleted: "+err.Error(),
 			"run SET GLOBAL "+purgeVariable+" = 0"))
 	}
-	list = append(list, replicationBlockers(found)...)
+	list = append(list, e.replicationBlockers(found, primary)...)
 	if !primary {
 		if found["encrypted"] == "1" {
 			list = append(list, warning.RelayLogEncrypted.With(
@@ -194,22 +219,54 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 	return append(list, e.formatWarnings(ctx, r, found["format"])...)
 }
 
+// newBinlogFilterWarning reports binlog_do_db or binlog_ignore_db. A standby still applies every row, and only leaves
+// some out of its own binlog.
+func (e *Engine) newBinlogFilterWarning(filters string, primary bool) engine.Warning {
+	text := "after a promotion, this standby would acknowledge rows that no mirror receives: "
+	if primary {
+		text = "as a primary, this server acknowledges rows that no mirror receives: "
+	}
+	return e.withRestart(primary, warning.BinlogFilter.With(text+filters, "remove the setting from the option files"))
+}
+
+// withRestart adds the restart of this server to the remedy of a warning that blocks switchovers. A plain
+// "pair restart" includes a switchover, and would be refused.
+func (e *Engine) withRestart(primary bool, w engine.Warning) engine.Warning {
+	partner := e.notices.comparison.currentPartner()
+	switch {
+	case partner.Pair == "":
+		w.Remedy += ", and restart the server"
+	case primary:
+		w.Remedy += ", then restart the primary, with write downtime"
+		w.Command = "witnessctl pair restart " + shell.Quote(partner.Pair) + " --interrupt"
+	default:
+		w.Remedy += ", then stop this standby's server, which its agent starts again"
+		w.Command, w.CommandHost = e.shutdownCommand(), partner.Self
+	}
+	return w
+}
+
+// shutdownCommand returns the shell command that stops the server.
+func (e *Engine) shutdownCommand() string {
+	return "mariadb-admin --socket=" + shell.Quote(e.cfg.Socket) + " shutdown"
+}
+
 // tableDefaultsConflict is true on a server that refuses to create an InnoDB table with its default options.
 const tableDefaultsConflict = "(@@global.innodb_compression_default and " +
 	"(@@global.innodb_default_row_format = 'redundant' or not @@global.innodb_file_per_table))"
 
 // replicationBlockers reports the settings that stop replication in one of the server's roles.
-func replicationBlockers(settings sqlconn.Row) (found []engine.Warning) {
+func (e *Engine) replicationBlockers(settings sqlconn.Row, primary bool) (found []engine.Warning) {
 	if settings["select_limit"] == "0" {
 		w := warning.ReplicationImpossible.With("no mirror can connect to this server while it has sql_select_limit = 0", "")
 		w.Command = "SET GLOBAL sql_select_limit = DEFAULT"
 		found = append(found, w)
 	}
 	if settings["conflict"] == "1" {
-		found = append(found, warning.ReplicationImpossible.With(
+		found = append(found, e.withRestart(primary, warning.ReplicationImpossible.With(
 			"CREATE TABLE fails on this server, also when replicated: innodb_compression_default = ON needs "+
 				"a file per table and a row format other than REDUNDANT",
-			"remove innodb_compression_default from the option files and restart the server"))
+			"remove innodb_compression_default from the option files")))
 	}
 	return found
 }

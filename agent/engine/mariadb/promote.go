@@ -336,7 +336,7 @@ func (e *Engine) checkHold(ctx context.Context, _ *promotion) error {
 	for name, value := range found {
 		if value != "0" {
 			return emergency.WithRemedy(fmt.Errorf("%s = %s may keep InnoDB from committing", name, value),
-				"remove the setting and restart the server")
+				"remove the setting, then run "+e.shutdownCommand()+" on this host; the agent starts the server again")
 		}
 	}
 	return errors.Join(e.checkConn.CheckCommitDelay(ctx), e.checkDirectories(ctx))

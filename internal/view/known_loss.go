@@ -32,6 +32,9 @@ func fixKnownLossStep(p *witnessv1.Pair, host string) NextStep {
 		return agentStep(p, host, "doctor", "find out why a failover could lose rows of "+host)
 	}
 	fix := warningStep(w)
-	fix.Text = "to arm the pair again, fix this on " + host + ": " + fix.Text
+	fix.Text = "to arm the pair again, " + fix.Text
+	if fix.Command == "" || fix.Host == "" { // otherwise the command names its host
+		fix.Text += " (on " + host + ")"
+	}
 	return fix
 }

@@ -109,3 +109,17 @@ func TestWarningWithoutCommandGetsNone(t *testing.T) {
 		t.Errorf("got %q, want only the warning's remedy", got)
 	}
 }
+
+func TestKnownLossStepNamesItsHostOnce(t *testing.T) {
+	for want, w := range map[string]*witnessv1.Warning{
+		"to arm the pair again, fix that (run on db1)": {Command: "psql", CommandHost: "db1"},
+		"to arm the pair again, remove it (on db1)":    {Remedy: "remove it"},
+	} {
+		p := nodetest.Pair("sales", nodetest.Exposed, advised(safeStep(advice.Fix, advice.FixKnownLoss, "db1")))
+		w.Code, w.Host, w.Severity = "binlog_filter", "db1", witnessv1.Severity_SEVERITY_CRITICAL
+		p.Hosts[0].Report.Engine.Warnings = []*witnessv1.Warning{w}
+		if got := view.Diagnose(p, nil).Remedy(); !strings.HasPrefix(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

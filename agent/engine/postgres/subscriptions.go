@@ -129,7 +129,11 @@ func (e *Engine) alterSubscription(ctx context.Context, r *postmaster.Run, subsc
 		return failure
 	}
 	if _, err := e.inst.QueryIn(ctx, r, subscription.Database, subscription.AlterSQL()); err != nil {
-		s.failures[subscription] = "the agent could not change that: " + engine.OneLine(err.Error())
+		cause := engine.OneLine(err.Error())
+		if sqlconn.HasCode(err, sqlconn.CodeLockTimeout) {
+			cause = "another session holds a lock on the subscription (see pg_locks); the agent keeps trying"
+		}
+		s.failures[subscription] = "the agent could not change that: " + cause
 		s.retryAt = clock.Now().Add(alterRetryDelay)
 		return s.failures[subscription]
 	}

@@ -65,3 +65,18 @@ func TestSubscriptionThatCannotBeAltered(t *testing.T) {
 	a.awaitSubscriptions("on on")
 	a.awaitWarnings("subscription_not_synchronous", 0)
 }
+
+func TestLockedSubscriptionNamesTheLock(t *testing.T) {
+	startLongTest(t)
+	a, _ := newPair(t)
+	a.mustExec("create subscription feed" + unconnectedSource + ")") // The engine does nothing until it is observed.
+	a.mustExec("alter subscription feed enable")
+	holder, err := a.connect(t.Context())
+	check(t, err)
+	holder.mustExec("begin; alter subscription feed enable")
+	if w := a.awaitWarning("subscription_not_synchronous", "another session holds a lock"); w.Remedy == "" {
+		t.Errorf("%+v", w)
+	}
+	holder.mustExec("rollback")
+	a.awaitSubscriptions("on")
+}

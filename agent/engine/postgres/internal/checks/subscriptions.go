@@ -63,7 +63,8 @@ func (ch *Checker) SubscriptionWarnings(subscriptions []Subscription) []engine.W
 			text += "; " + s.Problem
 		}
 		all = append(all, kind.Fill(engine.Warning{
-			Text: text, Command: ch.Location("", "").PsqlIn(s.Database, s.AlterSQL()), CommandHost: ch.HostName(),
+			Text: text, Remedy: "make the subscription wait for the mirror",
+			Command: ch.Location("", "").PsqlIn(s.Database, s.AlterSQL()), CommandHost: ch.HostName(),
 		}))
 	}
 	return LimitWarnings(all, "subscriptions have synchronous_commit below on; see pg_subscription")

@@ -21,9 +21,12 @@ import (
 func (in *Instance) QueryIn(ctx context.Context, r *postmaster.Run, database, sql string) ([]sqlconn.Row, error) {
 	beside := &Instance{Cfg: in.Cfg, User: in.User, Log: in.Log}
 	beside.Cfg.Database = database
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, 2*time.Second))
+	timeout := timeouts.Scale(ctx, 2*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	conn, err := beside.DialLocal(ctx, r, sqlconn.AgentName, nil)
+	// The server ends a lock wait first, so that the error names the cause.
+	settings := map[string]string{"lock_timeout": strconv.FormatInt((timeout * 3 / 4).Milliseconds(), 10)}
+	conn, err := beside.DialLocal(ctx, r, sqlconn.AgentName, settings)
 	if err != nil {
 		return nil, err
 	}

@@ -54,9 +54,13 @@ func failedFirst[T any](list []T, passes func(T) bool) []T {
 
 func (v View) renderQuestion(p *witnessv1.Pair, question string, q *witnessv1.Verdict) string {
 	answer := AnswerFor(p, q)
+	isMissing := func(flag string) bool { return !slices.Contains(v.Accepted, flag) }
+	if needed := NeededFlags(q); needed != nil && !slices.ContainsFunc(needed, isMissing) {
+		answer = table.Cell{Text: "yes, with " + strings.Join(needed, " and "), Style: table.Warn}
+	}
 	t := table.Table{Columns: []table.Column{{}, {Min: 20, Good: 40, Wrap: true}, {Min: 30, Wrap: true}}}
-	for _, row := range Preconditions(q) {
-		if !v.Verbose && row[0].Style != table.Bad {
+	for _, row := range Preconditions(q, v.Accepted...) {
+		if !v.Verbose && row[0].Style != table.Bad && row[0].Style != table.Warn {
 			continue
 		}
 		row[0].Text = "  " + row[0].Text
@@ -96,8 +100,9 @@ func Answer(q *witnessv1.Verdict) table.Cell {
 
 // Preconditions returns a row for each precondition: its result, name and values. Under a negative answer it omits
 // those that are met, because one such as "mirror can be promoted" holds only together with the others. It also omits a
-// met precondition without a value: "pair is ready" means only that the pair has formed.
-func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
+// met precondition without a value: "pair is ready" means only that the pair has formed. accepted lists the
+// flags that the user has given.
+func Preconditions(q *witnessv1.Verdict, accepted ...string) [][]table.Cell {
 	var rows [][]table.Cell
 	passes := func(c *witnessv1.Precondition) bool { return c.GetOk() || c.GetPrimaryLoss() }
 	for _, c := range failedFirst(q.GetPreconditions(), passes) {
@@ -110,6 +115,8 @@ func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
 		case c.GetPrimaryLoss():
 			mark = table.Cell{Text: "wait", Style: table.Faint}
 			detail += "; this only delays a failover (" + c.GetReason() + ")"
+		case slices.Contains(accepted, waivingFlags[c.GetReason()]):
+			mark = table.Cell{Text: "accepted", Style: table.Warn}
 		default:
 			mark = table.Cell{Text: "FAIL", Style: table.Bad}
 			detail += " (" + c.GetReason() + ")"
@@ -125,15 +132,16 @@ const (
 	AcceptDiscardFlag  = "--accept-discard"
 )
 
+// waivingFlags has the flag for each reason that can be waived.
+var waivingFlags = map[string]string{"CRITICAL_WARNING": AcceptWarningsFlag, "WOULD_DISCARD": AcceptDiscardFlag}
+
 // NeededFlags returns the flags with which a switchover would start. It returns nil if none is needed, or none helps.
 func NeededFlags(q *witnessv1.Verdict) (flags []string) {
 	for _, c := range q.GetPreconditions() {
 		switch {
 		case c.GetOk():
-		case c.GetReason() == "CRITICAL_WARNING":
-			flags = append(flags, AcceptWarningsFlag)
-		case c.GetReason() == "WOULD_DISCARD":
-			flags = append(flags, AcceptDiscardFlag)
+		case waivingFlags[c.GetReason()] != "":
+			flags = append(flags, waivingFlags[c.GetReason()])
 		default:
 			return nil
 		}

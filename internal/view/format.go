@@ -27,6 +27,8 @@ type View struct {
 	NoPairs string
 	// Verbose makes Explain show every check, and not only the failed ones.
 	Verbose bool
+	// Accepted makes Explain show the failed checks that these flags waive as accepted.
+	Accepted []string
 	// WitnessStatus lets the diagnosis of a pair name the nodes that are down. It may be nil.
 	WitnessStatus *witnessv1.GetStatusResponse
 }

@@ -19,7 +19,9 @@ func TestDryRunNamesWhatWouldBeDiscarded(t *testing.T) {
 				t.Errorf("with %q: exit code %d", flags, got)
 			}
 		}
-		c.expect("pair switchover sales --dry-run --accept-discard", exitDone, "slot hourly", "only with --accept-discard")
+		c.expect("pair switchover sales --dry-run --accept-discard", exitDone, "slot hourly", "yes, with --accept-discard",
+			"  accepted  ")
+		c.expect("pair switchover sales --dry-run --accept-warnings", exitRefused, "only with --accept-discard", "  FAIL  ")
 	})
 }
 

@@ -160,6 +160,12 @@ func (r *runner) dryRunSwitchover(ctx context.Context, pair string, q acceptor) 
 		return v.GetOk() || (view.NeededFlags(v) != nil && !slices.ContainsFunc(v.GetPreconditions(), isBlocking))
 	})
 	err = r.printResponse(a, func(v view.View) string {
+		if q.GetAcceptWarnings() {
+			v.Accepted = append(v.Accepted, view.AcceptWarningsFlag)
+		}
+		if q.GetAcceptDiscard() {
+			v.Accepted = append(v.Accepted, view.AcceptDiscardFlag)
+		}
 		text := v.Explain(a) + v.Moves(a.GetPair()) + v.Beforehand(a.GetPair(), "")
 		if !passes {
 			text += "the switchover would be refused; see the failed checks above\n"

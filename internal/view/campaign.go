@@ -231,6 +231,11 @@ func CampaignStep(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 			return "warning: " + subject + " did not restart: " + s.GetDetail()
 		}
 		return subject + " failed: " + stepDetail(c, s, "")
+	case witnessv1.CampaignState_CAMPAIGN_STATE_WAITING:
+		if s.GetReason() == "" {
+			return ""
+		}
+		return subject + " is waiting: " + stepDetail(c, s, s.GetDo())
 	default:
 		return ""
 	}

@@ -68,3 +68,17 @@ func (c Campaign) Remedy(step Step, r pair.Record) string {
 	}
 	return "see witnessctl pair show " + r.Name
 }
+
+// ExplainWait returns the refusal that keeps a waiting step of a running campaign from starting, or nil.
+func (c Campaign) ExplainWait(p Pair, step Step, now pair.Instant) *pair.Refusal {
+	host, _ := c.currentHost()
+	isStarting := p.Watch.Pending.Active || (p.Record.Procedure != nil && p.Record.Procedure.Campaign == c.ID)
+	if isStarting || !c.needsStep(p.Record, []Step{step}, host) {
+		return nil
+	}
+	_, bad := c.Preview(p, step, now)
+	if bad != nil && bad.Reason == pair.ReasonWouldDiscard {
+		bad.Do += "; to add the flag, first run witnessctl fleet stop " + c.ID
+	}
+	return bad
+}

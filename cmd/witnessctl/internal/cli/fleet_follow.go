@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -56,7 +57,7 @@ func (r *runner) runCampaign(ctx context.Context, o *campaignOptions) (*witnessv
 type campaignWatcher struct {
 	run     *runner
 	start   time.Time
-	printed map[string]string      // the last line, by pair and host
+	printed map[string]string      // the last line or reason to wait, by pair and host
 	status  atomic.Pointer[string] // text of the progress line
 	last    *witnessv1.Campaign
 }
@@ -114,10 +115,15 @@ func (f *campaignWatcher) handleUpdate(m *witnessv1.WatchCampaignResponse) (done
 	elapsed := view.Elapsed(clock.Since(f.start))
 	for _, s := range c.GetSteps() {
 		subject, text := s.GetPair()+"@"+s.GetHost(), view.CampaignStep(c, s)
-		if f.printed[subject] == text {
+		key := text
+		if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_WAITING {
+			// One line for each reason: a detail can count seconds, and is absent while other steps run.
+			key = cmp.Or(s.GetReason(), f.printed[subject])
+		}
+		if f.printed[subject] == key {
 			continue
 		}
-		f.printed[subject] = text
+		f.printed[subject] = key
 		if text != "" {
 			if err := f.run.printInfo("%s  %s\n", elapsed, text); err != nil {
 				return true, err

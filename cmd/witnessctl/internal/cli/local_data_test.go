@@ -36,3 +36,17 @@ func TestSetDisposableTables(t *testing.T) {
 		})
 	})
 }
+
+func TestWaitingStepNamesItsCause(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		waiting := drainOf(witnessv1.CampaignState_CAMPAIGN_STATE_WAITING)
+		step := waiting.GetSteps()[0]
+		step.Reason, step.Detail, step.Do = "WOULD_DISCARD", "slot hourly", "add --accept-discard"
+		end := drainOf(witnessv1.CampaignState_CAMPAIGN_STATE_LEFT)
+		end.Outcome = &witnessv1.CampaignOutcome{Reason: "PAIRS_NOT_READY"}
+		c.Say("StartCampaign", &witnessv1.StartCampaignResponse{Campaign: waiting})
+		c.Say("WatchCampaign", &witnessv1.WatchCampaignResponse{Campaign: waiting},
+			&witnessv1.WatchCampaignResponse{Campaign: end})
+		c.expect("host drain db7", exitNotDone, "paira is waiting: slot hourly; add --accept-discard")
+	})
+}

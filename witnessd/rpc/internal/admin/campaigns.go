@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -205,7 +206,46 @@ func (s *Service) readCampaign(ctx context.Context, id string) (*witnessv1.Campa
 		return nil, s.Refuse(&pair.Refusal{Reason: campaign.ReasonUnknown, Do: "see witnessctl fleet list",
 			Detail: "there is no campaign " + limits.Truncate(limits.OneLine(id), limits.IDBytes)}, "")
 	}
-	return s.campaignMessage(all[i]), nil
+	m := s.campaignMessage(all[i])
+	s.explainWaits(ctx, all[i], m)
+	return m, nil
+}
+
+// maxExplainedSteps limits the pairs that explainWaits reads, because each read asks their hosts for reports.
+const maxExplainedSteps = 5
+
+// explainWaits adds to m why the first waiting steps cannot start, if the campaign has no step in progress.
+func (s *Service) explainWaits(ctx context.Context, c campaign.Campaign, m *witnessv1.Campaign) {
+	isRunning := func(step campaign.Step) bool { return step.State == campaign.Begun }
+	if !c.UnderWay() || c.IsScheduled() || slices.ContainsFunc(c.Steps, isRunning) {
+		return
+	}
+	var waiting []int
+	for i, step := range c.Steps {
+		if step.State == campaign.Waiting && step.Pair != "" && len(waiting) < maxExplainedSteps {
+			waiting = append(waiting, i)
+		}
+	}
+	// A read can wait for an unreachable host, and a watcher gives up on a stream that stays idle.
+	ctx, cancel := context.WithTimeout(ctx, refreshInterval)
+	defer cancel()
+	var reads sync.WaitGroup
+	for _, i := range waiting {
+		reads.Go(func() {
+			live, err := s.readPair(ctx, string(c.Steps[i].Pair))
+			if err != nil {
+				return // the progress is still worth sending
+			}
+			v := s.observeFleet(ctx)
+			v.Now = live.Now
+			p := v.ForCampaign(campaign.Pair{Record: live.Record, Watch: live.Watch})
+			if bad := c.ExplainWait(p, c.Steps[i], live.Now); bad != nil {
+				step := m.GetSteps()[i]
+				step.Reason, step.Detail, step.Do = string(bad.Reason), bad.Detail, bad.Do
+			}
+		})
+	}
+	reads.Wait()
 }
 
 // planCampaign returns the campaign that an order would start, and the pairs that it was planned on.

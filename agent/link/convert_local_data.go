@@ -21,6 +21,7 @@ func encodeLocalData(d *LocalData) *witnessv1.LocalData {
 	}
 	m := &witnessv1.LocalData{
 		Incomplete: d.Incomplete, Error: wire.LimitText(d.Err), DisposableTables: d.DisposableTables, Check: d.Check,
+		HasUnlogged: d.HasUnlogged,
 	}
 	for _, name := range d.Tables {
 		m.Tables = append(m.Tables, wire.LimitText(name))

@@ -17,6 +17,8 @@ type Findings struct {
 	AwaitsCheck bool
 	// Unreplicated warns that the mirror may lack rows although it has the primary's whole WAL or binlog.
 	Unreplicated string
+	// OnlyUnlogged is set if every warning behind Unreplicated is about unlogged tables.
+	OnlyUnlogged bool
 	// LostAsPrimary and LostAsMirror are the critical warnings that prevent arming in each role; see [PreventsArming].
 	LostAsPrimary, LostAsMirror string
 	// Unchecked is set if checks have no result, so that the absence of a warning means nothing.
@@ -32,14 +34,17 @@ var unconfirmed = []string{
 	commitsUnchecked,
 }
 
-const commitsUnchecked = "commits_unchecked"
+const (
+	commitsUnchecked = "commits_unchecked"
+	unloggedTables   = "unlogged_tables"
+)
 
 // split lists the warnings that each host is the primary of some databases. They count as Unconfirmed: a handover
 // raises them itself while it moves one database after another, and ends only when all have moved.
 var split = []string{"databases_split", "groups_split"}
 
 var unreplicated = []string{
-	"standby_damaged", "unlogged_tables", "definitions_differ", "definitions_unchecked",
+	"standby_damaged", unloggedTables, "definitions_differ", "definitions_unchecked",
 	"binlog_suspect", "binlog_filter", "binlog_format", "filter_record_failed", "promoted_with_filter",
 	"replication_filter",
 	"database_not_joined", "database_not_mirrored", "database_suspended", "group_left_behind", "group_missing",
@@ -142,6 +147,17 @@ func (f *Findings) Add(code string, critical bool, text string) {
 			f.Unconfirmed, f.AwaitsCheck = cmp.Or(text, code), code == commitsUnchecked
 		}
 	case slices.Contains(unreplicated, code), critical && !isDryRun && !slices.Contains(harmless, code):
-		f.Unreplicated = cmp.Or(f.Unreplicated, text, code)
+		f.AddUnreplicated(Findings{Unreplicated: cmp.Or(text, code), OnlyUnlogged: code == unloggedTables})
+	}
+}
+
+// AddUnreplicated takes the Unreplicated warnings of other findings into account.
+func (f *Findings) AddUnreplicated(other Findings) {
+	switch {
+	case other.Unreplicated == "":
+	case f.Unreplicated == "":
+		f.Unreplicated, f.OnlyUnlogged = other.Unreplicated, other.OnlyUnlogged
+	case !other.OnlyUnlogged:
+		f.OnlyUnlogged = false
 	}
 }

@@ -13,7 +13,7 @@ func TestAdd(t *testing.T) {
 		{"canceled_waits", false, Findings{Unconfirmed: "text"}},
 		{"replication_filter", false, Findings{Unreplicated: "text"}},
 		{"definitions_unchecked", false, Findings{Unreplicated: "text"}},
-		{"unlogged_tables", false, Findings{Unreplicated: "text"}},
+		{"unlogged_tables", false, Findings{Unreplicated: "text", OnlyUnlogged: true}},
 		{"databases_split", true, Findings{Unconfirmed: "text"}},
 		{"groups_split", false, Findings{Unconfirmed: "text"}},
 		{"binlog_filter", true, Findings{Unreplicated: "text", LostAsPrimary: "text"}},

@@ -109,7 +109,9 @@ func IncidentDowntime(i incident.Incident) string {
 // EventImpact describes the downtime and data loss that an event records, or returns "".
 func EventImpact(e *witnessv1.Event) string {
 	var i incident.Incident
-	if json.Unmarshal([]byte(e.GetRequest()), &i) != nil || i.OutageMs == 0 {
+	// Only the text has what a switchover has discarded.
+	isSwitchover := EventProcedure(e) == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER
+	if isSwitchover || json.Unmarshal([]byte(e.GetRequest()), &i) != nil || i.OutageMs == 0 {
 		return oldtext.Impact(e.GetCause())
 	}
 	if i.Measured = true; i.LossMs > 0 || i.LossMore {

@@ -90,7 +90,7 @@ func lossText(p *witnessv1.Pair) string {
 	switch {
 	case PromotesReplica(c.GetKind()):
 		return promotionLoss(p)
-	case c.GetLoss().AsDuration() == 0 && !c.GetLossMore():
+	case c.GetLoss().AsDuration() == 0 && (!c.GetLossMore() || c.GetOnlyUnlogged()):
 		return noLossText(c)
 	case c.GetLoss().AsDuration() == 0:
 		text = "an unknown number of commits lost"
@@ -106,6 +106,8 @@ func lossText(p *witnessv1.Pair) string {
 // noLossText claims no more than is proved of a change of primary that shows no loss.
 func noLossText(c *witnessv1.Cost) string {
 	switch {
+	case c.GetFormer() == "" && c.GetDiscarded() != "":
+		return "no logged commit lost"
 	case c.GetFormer() == "":
 		return "nothing lost"
 	case c.GetExamined():
@@ -124,5 +126,5 @@ func Impact(p *witnessv1.Pair) string {
 	if !c.GetServed() {
 		text += " before it, and " + c.GetTo() + " accepts no writes yet"
 	}
-	return text + ", " + lossText(p)
+	return joinClauses(text+", "+lossText(p), c.GetDiscarded())
 }

@@ -40,6 +40,7 @@ func TestTargets(t *testing.T) {
 func TestLost(t *testing.T) {
 	for want, c := range map[string]*witnessv1.Cost{
 		"nothing lost":                                {},
+		"no logged commit lost":                       {LossMore: true, OnlyUnlogged: new(true), Discarded: new("tables")},
 		"an unknown number of commits lost":           {LossMore: true},
 		"at most 40s of commits lost":                 {Loss: durationpb.New(40 * time.Second)},
 		"more than 40s of commits lost (at least 5 k": {Loss: durationpb.New(40 * time.Second), LossMore: true, Log: 5000},

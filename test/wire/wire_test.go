@@ -32,7 +32,10 @@ var notCarried = map[string]string{
 	"Engine.TablesLeft":       "likewise",
 	"Engine.SlotsLeft":        "likewise",
 	"Engine.SlotsMissing":     "likewise",
-	"Shown":                   "package pair never reads it",
+
+	"Engine.Durability.OnlyUnlogged": "it only words a switchover's loss; unit tests of pair cover that",
+
+	"Shown": "package pair never reads it",
 }
 
 // TestReportCarriesEveryField fails for a new field of pair.Report, which the simulations would otherwise leave at

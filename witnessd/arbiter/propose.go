@@ -55,6 +55,11 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 			toll.Former, toll.FormerEpoch = "", 0
 			b.Toll = &toll
 		}
+		if b.Toll != nil && !t.Ledger.SupportsDiscard() {
+			toll := *b.Toll
+			toll.Discarded, toll.OnlyUnlogged = "", false
+			b.Toll = &toll
+		}
 		c.Body = b
 	}
 	ps.waiter = nil

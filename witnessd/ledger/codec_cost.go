@@ -20,7 +20,8 @@ func fromToll(t *pair.Toll) *logv1.Toll {
 		return nil
 	}
 	return &logv1.Toll{OutageNs: int64(t.Outage), OutageMore: t.OutageMore, LossNs: int64(t.Loss), LossMore: t.LossMore,
-		Log: t.Log, Former: string(t.Former), FormerEpoch: uint64(t.FormerEpoch), Examined: t.Examined}
+		Log: t.Log, Former: string(t.Former), FormerEpoch: uint64(t.FormerEpoch), Examined: t.Examined,
+		Discarded: t.Discarded, OnlyUnlogged: t.OnlyUnlogged}
 }
 
 func toToll(m *logv1.Toll) *pair.Toll {
@@ -29,7 +30,8 @@ func toToll(m *logv1.Toll) *pair.Toll {
 	}
 	return &pair.Toll{Outage: time.Duration(m.GetOutageNs()), OutageMore: m.GetOutageMore(),
 		Loss: time.Duration(m.GetLossNs()), LossMore: m.GetLossMore(), Log: m.GetLog(),
-		Former: pair.HostID(m.GetFormer()), FormerEpoch: pair.Epoch(m.GetFormerEpoch()), Examined: m.GetExamined()}
+		Former: pair.HostID(m.GetFormer()), FormerEpoch: pair.Epoch(m.GetFormerEpoch()), Examined: m.GetExamined(),
+		Discarded: m.GetDiscarded(), OnlyUnlogged: m.GetOnlyUnlogged()}
 }
 
 func fromCost(c *pair.Cost) *logv1.Cost {

@@ -25,7 +25,14 @@ type Toll struct {
 	Former      HostID
 	FormerEpoch Epoch // the last in which it was the primary
 	Examined    bool  // Former has rejoined, and its data showed no loss
+	// Discarded describes what a switchover has discarded of the old primary's [LocalData], or is empty.
+	Discarded string
+	// OnlyUnlogged is set if LossMore is set only because of unlogged tables: the handover has proved the rest.
+	OnlyUnlogged bool
 }
+
+// mayLackLoggedCommits reports whether the loss is unbounded for another reason than unlogged tables.
+func (t *Toll) mayLackLoggedCommits() bool { return t.LossMore && !t.OnlyUnlogged }
 
 // Cost describes the latest change of primary, from the moment it is decided, or the latest outage without a
 // failover.
@@ -120,6 +127,7 @@ func (c *Cost) completedAt(at int64, lossUnknown bool) *Cost {
 // withdrawBound records that more may have been lost. A mirror's lag remains as a lower bound, but a site failover's
 // limit was never measured.
 func (c *Cost) withdrawBound() {
+	c.OnlyUnlogged = false
 	if c.LossMore = true; c.Kind == KindSiteFailover {
 		c.Loss = 0
 	}
@@ -139,7 +147,7 @@ func lateService(r Record, w Watch) (Body, bool) {
 func (w *Watch) endPromotion(r *Record, procedure, detail string) EndProcedure {
 	b := EndProcedure{ID: procedure, Done: true, Detail: detail}
 	// Without marks, a node may be too old to decode the field.
-	if c := r.Cost; r.Marks.Since > 0 && c.isOpenFor(procedure) && !c.LossMore {
+	if c := r.Cost; r.Marks.Since > 0 && c.isOpenFor(procedure) && !c.mayLackLoggedCommits() {
 		b.LossUnknown = w.lastKnown(*r, r.Primary).Report.OnlyMarksChecked
 	}
 	return b
@@ -176,10 +184,11 @@ func (r *Record) applyNote(b Note, at int64) Fact {
 // costText describes the cost of the latest change of primary. Apply stores the result in the record, so the
 // wording here and in outageText and lossText must never change; see [Record.Apply].
 func (r *Record) costText() string {
+	discarded := either(r.Cost.Discarded != "", "; "+r.Cost.Discarded, "")
 	if r.Cost.Former != "" && !r.Cost.LossMore {
-		return r.Cost.outageText() + "; no loss is known"
+		return r.Cost.outageText() + "; no loss is known" + discarded
 	}
-	return r.Cost.outageText() + " and lost " + r.lossText()
+	return r.Cost.outageText() + " and lost " + r.lossText() + discarded
 }
 
 func (t *Toll) outageText() string {
@@ -194,6 +203,8 @@ func (r *Record) lossText() string {
 	c := r.Cost
 	var text string
 	switch {
+	case c.Loss == 0 && c.Discarded != "" && !c.mayLackLoggedCommits():
+		return "no logged commit"
 	case c.Loss == 0 && !c.LossMore:
 		return "nothing"
 	case c.Loss == 0:

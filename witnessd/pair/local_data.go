@@ -14,6 +14,7 @@ import (
 type LocalData struct {
 	Tables, Slots []string // unlogged tables that have rows, and logical slots that would stay behind
 	Incomplete    bool     // there may be more
+	HasUnlogged   bool     // there are unlogged tables, also if they are empty or disposable
 	Err           string   // why the look has failed
 	// DisposableTables is the policy under which the look was made.
 	DisposableTables string
@@ -124,4 +125,36 @@ func (w *Watch) readLocalDataCheck(r *Record) (passed bool, bad *Refusal) {
 	}
 	bad = found.refuse(r)
 	return bad == nil, bad
+}
+
+// addDiscarded adds to a switchover's toll what it discards, as the hosts last reported it. l is the mirror's loss.
+// Unlogged tables count even if the last look found them empty, because clients can fill them until the primary stops.
+func (w *Watch) addDiscarded(r *Record, t *Toll, l loss) {
+	primary := w.lastKnown(*r, r.Primary)
+	found := cmp.Or(primary.Report.LocalData, &LocalData{})
+	more := either(found.Incomplete, ", and possibly more", "")
+	var clauses []string
+	foundUnlogged := found.HasUnlogged || len(found.Tables) > 0
+	if foundUnlogged || found.Err != "" || l.doubt.onlyUnlogged {
+		text := "any unlogged tables were emptied"
+		if len(found.Tables) > 0 {
+			text = "unlogged tables were emptied (last seen with rows: " + strings.Join(found.Tables, ", ") + more + ")"
+		}
+		clauses = append(clauses, text)
+		if l.proof == provedByHandover || l.doubt.onlyUnlogged {
+			t.LossMore, t.OnlyUnlogged = true, true
+		}
+	}
+	switch {
+	case len(found.Slots) > 0:
+		clauses = append(clauses,
+			"logical slots were discarded with their unread changes ("+strings.Join(found.Slots, ", ")+more+")")
+	case found.Err != "":
+		clauses = append(clauses, fmt.Sprintf("%s could not check for logical slots", r.Primary))
+	}
+	// Only a check compares the failover slots with the mirror's copies.
+	if found.Check == "" && w.lastKnown(*r, r.Mirror).Report.Engine.SlotsMissing != "" {
+		clauses = append(clauses, fmt.Sprintf("any failover slots that %s had not synchronized were discarded", r.Mirror))
+	}
+	t.Discarded = strings.Join(clauses, "; ")
 }

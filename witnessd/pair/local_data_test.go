@@ -182,3 +182,52 @@ func TestWarningsStandInForLocalData(t *testing.T) {
 		})
 	}
 }
+
+func TestSwitchoverRecordsWhatItDiscarded(t *testing.T) {
+	warns := func(codes ...string) func(*pair.Report) {
+		return func(r *pair.Report) {
+			for _, code := range codes {
+				r.Engine.Durability.Add(code, false, "")
+			}
+		}
+	}
+	const emptied, unknown = "lost no logged commit; any unlogged tables were emptied", "lost an unknown number of commits"
+	for name, c := range map[string]struct {
+		found    pair.LocalData
+		warnings []string
+		want     string
+	}{
+		"nothing": {want: "lost nothing"},
+		"slot": {found: unreadSlot,
+			want: "lost no logged commit; logical slots were discarded with their unread changes (hourly)"},
+		"rows": {filledTable, []string{"unlogged_tables"},
+			"lost no logged commit; unlogged tables were emptied (last seen with rows: shop.public.cart)"},
+		"empty table before its warning": {found: pair.LocalData{HasUnlogged: true}, want: emptied},
+		"only a warning":                 {warnings: []string{"unlogged_tables"}, want: emptied},
+		"failed look": {found: pair.LocalData{Err: "timeout"},
+			want: emptied + "; a could not check for logical slots"},
+		"another warning after": {warnings: []string{"unlogged_tables", "binlog_suspect"}, want: unknown},
+		"another warning before": {pair.LocalData{HasUnlogged: true}, []string{"binlog_suspect", "unlogged_tables"},
+			unknown + "; any unlogged tables were emptied"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := leaderWithLocalData(t, c.found)
+			l.sendReport("a", withLocalData(c.found), warns(c.warnings...))
+			l.mustSubmit(pair.SwitchoverRequest{AcceptDiscard: true})
+			l.sendReport("a", withLocalData(c.found), withRelease(true), func(r *pair.Report) { r.Engine.Stopped = true })
+			l.sendReport("b", partnerReleased(true))
+			l.wantEpoch("b", 2)
+			for restarted, want := range map[bool]string{false: c.want, true: unknown} {
+				end := pair.EndProcedure{ID: l.r.Procedure.ID, Done: true, LossUnknown: restarted}
+				r, _, err := l.r.Apply(pair.Command{Pair: l.r.ID, Revision: l.r.Revision, Term: 1, Body: end}, 1)
+				if err != nil {
+					t.Fatal(err)
+				}
+				got := r.Last.Detail
+				if !strings.Contains(got, want) || (!restarted && !strings.HasSuffix(got, want)) {
+					t.Errorf("restarted %t: %q, want %q", restarted, got, want)
+				}
+			}
+		})
+	}
+}

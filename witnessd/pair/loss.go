@@ -1,7 +1,6 @@
 package pair
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -49,6 +48,8 @@ type doubt struct {
 	kind   doubtKind
 	host   HostID // for some kinds
 	detail string // likewise
+	// onlyUnlogged is set if a handover would have proved the loss but for warnings of unlogged tables.
+	onlyUnlogged bool
 }
 
 type doubtKind int
@@ -250,9 +251,14 @@ func (w *Watch) heedWarnings(r *Record, l loss, hosts ...HostID) loss {
 			return l.withdraw(doubt{kind: unconfirmedRows, host: h, detail: text})
 		}
 	}
+	var all durability.Findings
+	for _, h := range hosts {
+		all.AddUnreplicated(w.lastKnown(*r, h).durability)
+	}
+	onlyUnlogged := l.proof == provedByHandover && all.OnlyUnlogged
 	for _, h := range hosts {
 		if text := w.lastKnown(*r, h).durability.Unreplicated; text != "" {
-			return l.withdraw(doubt{kind: unreplicatedRows, host: h, detail: text})
+			return l.withdraw(doubt{kind: unreplicatedRows, host: h, detail: text, onlyUnlogged: onlyUnlogged})
 		}
 	}
 	return l
@@ -263,7 +269,7 @@ func (w *Watch) heedWarnings(r *Record, l loss, hosts ...HostID) loss {
 func (s *LastReport) trackDurability(previous durability.Findings) {
 	s.durability = s.Report.Engine.Durability
 	if s.Report.Engine.Stopped || s.durability.Unchecked {
-		s.durability.Unreplicated = cmp.Or(s.durability.Unreplicated, previous.Unreplicated)
+		s.durability.AddUnreplicated(previous)
 		// Every new primary awaits its first check. An unrelated check that keeps failing must not preserve that.
 		isChecked := previous.AwaitsCheck && s.Report.Engine.Primary && !s.Report.Engine.Stopped
 		if s.durability.Unconfirmed == "" && !isChecked {

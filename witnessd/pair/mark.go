@@ -163,7 +163,7 @@ func planOlderPrimary(r Record, w Watch, req PromoteReplicaRequest, now Instant)
 // withCorrection extends the note about a rejoin that has saved commits which may have been acknowledged.
 func (n Note) withCorrection(r *Record) Note {
 	switch c := r.Cost; {
-	case c == nil || c.Loss > 0 || c.LossMore:
+	case c == nil || c.Loss > 0 || c.mayLackLoggedCommits():
 	case c.Procedure == "" || c.To == n.Host: // the record no longer has the cost of that failover
 		n.Cause += ". Correction: they may have been acknowledged, even if an earlier event reported no loss"
 	default:

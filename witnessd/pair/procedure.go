@@ -352,7 +352,13 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	if b.Forced {
 		b.Cause += passedOverText(r, &w, r.Mirror, now)
 	}
-	b.Cause += w.lossIfPromoted(&r, r.Mirror, now).warningText(&r)
+	l := w.lossIfPromoted(&r, r.Mirror, now)
+	if r.Procedure != nil && r.Procedure.Kind == KindSwitchover {
+		w.addDiscarded(&r, b.Toll, l)
+	}
+	if !b.Toll.OnlyUnlogged {
+		b.Cause += l.warningText(&r)
+	}
 	return b
 }
 

@@ -21,7 +21,7 @@ ClusterReport: cluster_name node_id timeout preferred configured ring members he
 	confirmed permanent revision release place warnings join_request=secret unused
 Condition: service protection reason detail=detail activities warnings second_writer
 CopyState: host promotable complete exact receiving behind diverged lacks uncertain replicated_ago unreplicated
-Cost: procedure kind to at served outage outage_more loss loss_more log former examined
+Cost: procedure kind to at served outage outage_more loss loss_more log former examined discarded=text only_unlogged
 DataHistory: series branches offsets exact truncated loss_accepted extra
 DataMarks: since epoch revision series branch offset timeline_series timeline timeline_claim
 DatabaseState: name sets role status detail=text
@@ -49,7 +49,7 @@ ListCampaignsResponse: campaigns drained free
 ListClustersResponse: clusters as_of next_page_token
 ListEventsResponse: events oldest newest as_of
 ListPairsResponse: pairs as_of next_page_token
-LocalData: tables=text slots=text incomplete error=text disposable_tables=text check
+LocalData: tables=text slots=text incomplete error=text disposable_tables=text check has_unlogged
 Member: host instance link_address service_address engine system_id place
 NodeLink: node error=text rejected clock_offset
 NodeLinks: links

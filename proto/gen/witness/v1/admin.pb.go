@@ -857,7 +857,11 @@ type Cost struct {
 	// show a commit that was acknowledged without the mirror, as after a canceled wait.
 	Former *string `protobuf:"bytes,11,opt,name=former,proto3,oneof" json:"former,omitempty"`
 	// That host has rejoined, and its data showed no loss.
-	Examined      *bool `protobuf:"varint,12,opt,name=examined,proto3,oneof" json:"examined,omitempty"`
+	Examined *bool `protobuf:"varint,12,opt,name=examined,proto3,oneof" json:"examined,omitempty"`
+	// What a switchover has discarded apart from logged commits, as the old primary last reported it.
+	Discarded *string `protobuf:"bytes,13,opt,name=discarded,proto3,oneof" json:"discarded,omitempty"`
+	// loss_more is set only because of unlogged tables: the mirror had confirmed every logged commit.
+	OnlyUnlogged  *bool `protobuf:"varint,14,opt,name=only_unlogged,json=onlyUnlogged,proto3,oneof" json:"only_unlogged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -972,6 +976,20 @@ func (x *Cost) GetFormer() string {
 func (x *Cost) GetExamined() bool {
 	if x != nil && x.Examined != nil {
 		return *x.Examined
+	}
+	return false
+}
+
+func (x *Cost) GetDiscarded() string {
+	if x != nil && x.Discarded != nil {
+		return *x.Discarded
+	}
+	return ""
+}
+
+func (x *Cost) GetOnlyUnlogged() bool {
+	if x != nil && x.OnlyUnlogged != nil {
+		return *x.OnlyUnlogged
 	}
 	return false
 }
@@ -7326,7 +7344,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\voutage_open\x18\x02 \x01(\tR\n" +
 	"outageOpen\x12-\n" +
 	"\x04loss\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04loss\x12\x1b\n" +
-	"\tloss_open\x18\x04 \x01(\tR\blossOpen\"\xaf\x03\n" +
+	"\tloss_open\x18\x04 \x01(\tR\blossOpen\"\x9c\x04\n" +
 	"\x04Cost\x12\x1c\n" +
 	"\tprocedure\x18\x01 \x01(\tR\tprocedure\x12-\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x19.witness.v1.ProcedureKindR\x04kind\x12\x0e\n" +
@@ -7341,9 +7359,14 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x03log\x18\n" +
 	" \x01(\x04R\x03log\x12\x1b\n" +
 	"\x06former\x18\v \x01(\tH\x00R\x06former\x88\x01\x01\x12\x1f\n" +
-	"\bexamined\x18\f \x01(\bH\x01R\bexamined\x88\x01\x01B\t\n" +
+	"\bexamined\x18\f \x01(\bH\x01R\bexamined\x88\x01\x01\x12!\n" +
+	"\tdiscarded\x18\r \x01(\tH\x02R\tdiscarded\x88\x01\x01\x12(\n" +
+	"\ronly_unlogged\x18\x0e \x01(\bH\x03R\fonlyUnlogged\x88\x01\x01B\t\n" +
 	"\a_formerB\v\n" +
-	"\t_examined\"N\n" +
+	"\t_examinedB\f\n" +
+	"\n" +
+	"_discardedB\x10\n" +
+	"\x0e_only_unlogged\"N\n" +
 	"\x10SetLabelsRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x16\n" +
 	"\x06labels\x18\x02 \x03(\tR\x06labels\x12\x0e\n" +

@@ -1608,7 +1608,9 @@ type LocalData struct {
 	// The Policy.disposable_tables that the look has used.
 	DisposableTables string `protobuf:"bytes,5,opt,name=disposable_tables,json=disposableTables,proto3" json:"disposable_tables,omitempty"`
 	// The LocalDataCheck.id that this answers; empty: it is the result of a periodic look, or there is no result yet.
-	Check         string `protobuf:"bytes,6,opt,name=check,proto3" json:"check,omitempty"`
+	Check string `protobuf:"bytes,6,opt,name=check,proto3" json:"check,omitempty"`
+	// There are unlogged tables or sequences, also if they are empty or disposable.
+	HasUnlogged   bool `protobuf:"varint,7,opt,name=has_unlogged,json=hasUnlogged,proto3" json:"has_unlogged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1683,6 +1685,13 @@ func (x *LocalData) GetCheck() string {
 		return x.Check
 	}
 	return ""
+}
+
+func (x *LocalData) GetHasUnlogged() bool {
+	if x != nil {
+		return x.HasUnlogged
+	}
+	return false
 }
 
 // LocalDataCheck asks for a new look. The primary obeys the operation's order to stop only if that finds nothing.
@@ -3155,7 +3164,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\f_examinationB\x11\n" +
 	"\x0f_settings_checkB\t\n" +
 	"\a_healthB\r\n" +
-	"\v_local_data\"\xb2\x01\n" +
+	"\v_local_data\"\xd5\x01\n" +
 	"\tLocalData\x12\x16\n" +
 	"\x06tables\x18\x01 \x03(\tR\x06tables\x12\x14\n" +
 	"\x05slots\x18\x02 \x03(\tR\x05slots\x12\x1e\n" +
@@ -3164,7 +3173,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"incomplete\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12+\n" +
 	"\x11disposable_tables\x18\x05 \x01(\tR\x10disposableTables\x12\x14\n" +
-	"\x05check\x18\x06 \x01(\tR\x05check\"A\n" +
+	"\x05check\x18\x06 \x01(\tR\x05check\x12!\n" +
+	"\fhas_unlogged\x18\a \x01(\bR\vhasUnlogged\"A\n" +
 	"\x0eLocalDataCheck\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vkeeps_slots\x18\x02 \x01(\bR\n" +

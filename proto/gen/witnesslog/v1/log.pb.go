@@ -1952,7 +1952,11 @@ type Toll struct {
 	// It has rejoined, and its data showed no loss.
 	Examined bool `protobuf:"varint,7,opt,name=examined,proto3" json:"examined,omitempty"`
 	// The last epoch in which it was the primary.
-	FormerEpoch   uint64 `protobuf:"varint,8,opt,name=former_epoch,json=formerEpoch,proto3" json:"former_epoch,omitempty"`
+	FormerEpoch uint64 `protobuf:"varint,8,opt,name=former_epoch,json=formerEpoch,proto3" json:"former_epoch,omitempty"`
+	// What a switchover has discarded apart from logged commits.
+	Discarded string `protobuf:"bytes,9,opt,name=discarded,proto3" json:"discarded,omitempty"`
+	// loss_more is set only because of unlogged tables.
+	OnlyUnlogged  bool `protobuf:"varint,10,opt,name=only_unlogged,json=onlyUnlogged,proto3" json:"only_unlogged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2041,6 +2045,20 @@ func (x *Toll) GetFormerEpoch() uint64 {
 		return x.FormerEpoch
 	}
 	return 0
+}
+
+func (x *Toll) GetDiscarded() string {
+	if x != nil {
+		return x.Discarded
+	}
+	return ""
+}
+
+func (x *Toll) GetOnlyUnlogged() bool {
+	if x != nil {
+		return x.OnlyUnlogged
+	}
+	return false
 }
 
 // Cost is the impact of the last change of primary. It is stored so that it survives a leader change.
@@ -7579,7 +7597,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x06forced\x18\x03 \x01(\bR\x06forced\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12'\n" +
 	"\x04toll\x18\x05 \x01(\v2\x13.witnesslog.v1.TollR\x04toll\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"\xe3\x01\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"\xa6\x02\n" +
 	"\x04Toll\x12\x1b\n" +
 	"\toutage_ns\x18\x01 \x01(\x03R\boutageNs\x12\x1f\n" +
 	"\voutage_more\x18\x02 \x01(\bR\n" +
@@ -7589,7 +7607,10 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x03log\x18\x05 \x01(\x04R\x03log\x12\x16\n" +
 	"\x06former\x18\x06 \x01(\tR\x06former\x12\x1a\n" +
 	"\bexamined\x18\a \x01(\bR\bexamined\x12!\n" +
-	"\fformer_epoch\x18\b \x01(\x04R\vformerEpoch\"\xbc\x01\n" +
+	"\fformer_epoch\x18\b \x01(\x04R\vformerEpoch\x12\x1c\n" +
+	"\tdiscarded\x18\t \x01(\tR\tdiscarded\x12#\n" +
+	"\ronly_unlogged\x18\n" +
+	" \x01(\bR\fonlyUnlogged\"\xbc\x01\n" +
 	"\x04Cost\x12\x1c\n" +
 	"\tprocedure\x18\x01 \x01(\tR\tprocedure\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.witnesslog.v1.ProcedureKindR\x04kind\x12\x0e\n" +

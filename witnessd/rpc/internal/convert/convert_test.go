@@ -189,6 +189,8 @@ func TestReports(t *testing.T) {
 	got.Said.Incarnation, got.Said.Address, got.Said.Interval = "i", "192.0.2.1", time.Second
 	got.Said.Drained = true                            // the leader's
 	got.Said.Engine.Stopped = !got.Said.Engine.Stopped // the opposite of its field
+	// The other warnings rule this out.
+	got.Said.Engine.Durability.OnlyUnlogged = !got.Said.Engine.Durability.OnlyUnlogged
 	if names := zeroFields(reflect.ValueOf(got), "Report"); len(names) > 0 {
 		t.Errorf("%v are not converted", names)
 	}

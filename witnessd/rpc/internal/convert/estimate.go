@@ -28,6 +28,9 @@ func fromCost(c *pair.Cost) *witnessv1.Cost {
 	if c.Former != "" {
 		m.Former, m.Examined = new(string(c.Former)), new(c.Examined)
 	}
+	if c.Discarded != "" {
+		m.Discarded, m.OnlyUnlogged = new(c.Discarded), new(c.OnlyUnlogged)
+	}
 	return m
 }
 

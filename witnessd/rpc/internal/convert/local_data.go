@@ -11,7 +11,7 @@ func toLocalData(m *witnessv1.LocalData) *pair.LocalData {
 	}
 	return &pair.LocalData{
 		Tables: m.GetTables(), Slots: m.GetSlots(), Incomplete: m.GetIncomplete(), Err: m.GetError(),
-		DisposableTables: m.GetDisposableTables(), Check: m.GetCheck(),
+		DisposableTables: m.GetDisposableTables(), Check: m.GetCheck(), HasUnlogged: m.GetHasUnlogged(),
 	}
 }
 

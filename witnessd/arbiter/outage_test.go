@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -31,4 +32,32 @@ func TestOutageWithAnOlderNode(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestDiscardWithAnOlderNode: a node of 0.5.0 could not decode what a switchover has discarded.
+func TestDiscardWithAnOlderNode(t *testing.T) {
+	for level, isRecorded := range map[uint32]bool{10: false, 11: true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, o, a, b := newArmedPair(t)
+			if _, err := c.log.Propose(t.Context(), ledger.EncodeRaise(level)); err != nil {
+				t.Fatal(err)
+			}
+			a.pairReport.LocalData = &pair.LocalData{HasUnlogged: true}
+			reportFor(time.Second, a, b)
+			if err := c.askSales(pair.SwitchoverRequest{}); err != nil {
+				t.Fatal(err)
+			}
+			runAndSettle(func() {
+				a.sendHeartbeat(func(r *pair.Report) {
+					r.Released, r.ReleasedEverything, r.Serving, r.AskLease = 1, true, false, false
+				})
+				b.sendHeartbeat(func(r *pair.Report) { r.PartnerReleased, r.PartnerReleasedEverything = 1, true })
+			})
+			reportFor(time.Second, a, b)
+			r := c.readPair(o, "sales").Record
+			if r.Epoch != 2 || !r.Cost.LossMore || (r.Cost.Discarded != "") != isRecorded {
+				t.Errorf("at level %d: epoch %d, cost %+v", level, r.Epoch, r.Cost)
+			}
+		})
+	}
 }

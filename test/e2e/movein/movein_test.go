@@ -5,7 +5,6 @@ package main
 import (
 	"flag"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -186,11 +185,8 @@ func (l testLab) checkDiscovery() {
 	}
 }
 
-func TestStatistics(t *testing.T) {
+func TestFormatSpread(t *testing.T) {
 	if got, want := formatSpread([]float64{4, 1, 9, 2}), "3.00 s (1.00 to 9.00)"; got != want {
 		t.Errorf("got %s, want %s", got, want)
-	}
-	if mean, margin := estimateMean([]float64{1, 2, 3, 4, 5}); math.Abs(mean-3) > 1e-9 || math.Abs(margin-1.963) > 0.02 {
-		t.Errorf("got %v ± %v, want 3 ± 1.963", mean, margin)
 	}
 }

@@ -6,15 +6,18 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/agentfile"
@@ -27,38 +30,14 @@ import (
 
 // recordSourceFilter records the filters of the primary's binary log.
 func (f *rejoin) recordSourceFilter(ctx context.Context) error {
-	return f.askSourceFilter(ctx, f.peer, func(n *instance.Meta, filters string) { n.SourceFilter = filters })
-}
-
-// refreshSourceFilter repeats that on a replicating standby. A primary that restarts in place can gain or lose a
-// filter, and the standby's server then reconnects without a rejoin.
-func (e *Engine) refreshSourceFilter(ctx context.Context) {
-	peer := e.currentPeer()
-	if peer.Address == "" {
-		return
-	}
-	peer.Password = nil // It was valid only during the rejoin.
-	err := e.askSourceFilter(ctx, peer, func(n *instance.Meta, filters string) {
-		isRecorded := n.SourceFilter == "" || n.Filtered != "" // Otherwise no clone would follow the removal.
-		if n.Role == instance.WasMirror && isRecorded {
-			n.SourceFilter = filters
-		}
-	})
-	if err != nil { // The next round asks again, and the primary warns for as long as it has a filter.
-		e.log.DebugContext(ctx, "could not read the primary's binlog filters", slog.Any("error", err))
-	}
-}
-
-// askSourceFilter reads the filters of the primary's binary log, and lets record store them.
-func (e *Engine) askSourceFilter(ctx context.Context, peer engine.Peer, record func(*instance.Meta, string)) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, instance.PartnerTimeout, errors.New("the primary does not answer"))
 	defer cancel()
-	s, err := e.inst.ConnectPartner(ctx, peer)
+	s, err := f.inst.ConnectPartner(ctx, f.peer)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	if peer.Async {
+	if f.peer.Async {
 		ctx, cancel = context.WithTimeoutCause(ctx, timeouts.Scale(ctx, timeouts.Scale(ctx, quickQueryTimeout)), errLogBusy)
 		defer cancel()
 	}
@@ -69,7 +48,49 @@ func (e *Engine) askSourceFilter(ctx context.Context, peer engine.Peer, record f
 	if err != nil {
 		return err
 	}
-	return e.inst.UpdateMeta(func(n *instance.Meta) { record(n, filters) })
+	return f.inst.UpdateMeta(func(n *instance.Meta) { n.SourceFilter = filters })
+}
+
+// sourceFilterTimeout is long, because the query waits while the primary's binlog is stuck, and each abandoned one
+// leaves a thread blocked there.
+const sourceFilterTimeout = time.Hour
+
+// watchSourceFilter repeats recordSourceFilter on a replicating standby. A primary that restarts in place can gain or
+// lose a filter, and the standby's server then reconnects without a rejoin.
+func (e *Engine) watchSourceFilter(ctx context.Context, r *process.Run, following bool) {
+	_, _ = e.notices.sourceFilter.Latest(ctx, background.Check[struct{}]{
+		Subject: fmt.Sprint(r.ID, following), Start: e.tasks.Until(r.Gone),
+		Interval: noticeInterval, Timeout: sourceFilterTimeout,
+		Run: func(ctx context.Context) (nothing struct{}) {
+			peer := e.currentPeer()
+			if !following || peer.Address == "" {
+				return nothing
+			}
+			if err := e.refreshSourceFilter(ctx, peer); err != nil { // The primary warns for as long as it has a filter.
+				e.log.DebugContext(ctx, "could not read the primary's binlog filters", slog.Any("error", err))
+			}
+			return nothing
+		},
+	})
+}
+
+func (e *Engine) refreshSourceFilter(ctx context.Context, peer engine.Peer) error {
+	peer.Password = nil // Only a rejoin may replace the stored password.
+	s, err := e.inst.ConnectPartner(ctx, peer)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	filters, err := s.BinlogFilters(ctx)
+	if err != nil {
+		return err
+	}
+	return e.inst.UpdateMeta(func(n *instance.Meta) {
+		isRecorded := n.SourceFilter == "" || n.Filtered != "" // Otherwise no clone would follow the removal.
+		if n.Role == instance.WasMirror && isRecorded {
+			n.SourceFilter = filters
+		}
+	})
 }
 
 // recordFilters records a mirror's filters, and reports whether it needs a clone because they were removed.

@@ -31,6 +31,6 @@ func TestFilterOfRestartedPrimary(t *testing.T) {
 	_, b := newPair(t)
 	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.SourceFilter = "binlog_ignore_db = shop" }))
 	b.mustObserve()
-	b.notices.Expire()
+	b.notices.sourceFilter.Expire()
 	b.notReady("replication_filter", "let it be cloned")
 }

@@ -39,6 +39,8 @@ type notices struct {
 	comparison comparison
 	writers    standbyWriters
 	events     eventRecorder
+
+	sourceFilter background.Poller[struct{}]
 }
 
 // tableScan is a primary's last successful search for tables whose rows a failover can lose.
@@ -55,14 +57,12 @@ const noticeInterval = 30 * time.Second
 
 // latestWarnings returns the cached warnings, and starts the next round if it is due.
 func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run, state *engine.State) []engine.Warning {
-	primary, following := state.Role == engine.RolePrimary, state.Following
+	primary := state.Role == engine.RolePrimary
+	e.watchSourceFilter(ctx, r, state.Following)
 	found, status := n.Latest(ctx, background.Check[[]engine.Warning]{
-		Subject: fmt.Sprint(r.ID, primary, following), Start: e.tasks.Until(r.Gone),
+		Subject: fmt.Sprint(r.ID, primary, state.Following), Start: e.tasks.Until(r.Gone),
 		Interval: noticeInterval, Timeout: noticeInterval, StaleTimeout: noticeInterval + time.Second,
 		Run: func(ctx context.Context) []engine.Warning {
-			if following {
-				e.refreshSourceFilter(ctx)
-			}
 			return append(e.findNotices(ctx, primary), updateWarnings(r)...)
 		},
 	})

@@ -13,7 +13,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/facts"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/shell"
@@ -44,15 +43,6 @@ func (d Description) offersTLS() bool {
 	return d.Certificate == certificateAgent || d.Settings["have_ssl"].Value == "YES"
 }
 
-// hasOwnCertificate reports whether a server that offers TLS has its certificate from the administrator.
-func (d Description) hasOwnCertificate() bool {
-	if d.Certificate != "" {
-		return d.Certificate == certificateOwn
-	}
-	v, err := instance.ParseVersion(d.Version)
-	return err == nil && !v.HasAutomaticTLS()
-}
-
 // Keys has the fingerprints of the file of file_key_management, and of each key unless the file is encrypted.
 type Keys struct {
 	File string                `json:"file"`
@@ -73,7 +63,9 @@ func (d Description) asFacts(other Description) facts.Host {
 	if d.offersTLS() && other.offersTLS() {
 		h.Settings = maps.Clone(h.Settings)
 		delete(h.Settings, "have_ssl")
-		h.Settings[certificate] = facts.Certificate(d.hasOwnCertificate())
+		if d.Certificate != "" && other.Certificate != "" {
+			h.Settings[certificate] = facts.Certificate(d.Certificate == certificateOwn)
+		}
 	}
 	if h.Installed == nil {
 		return h

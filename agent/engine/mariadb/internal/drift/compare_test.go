@@ -73,7 +73,7 @@ func TestCertificates(t *testing.T) {
 	const older, newer = "10.11.6", "11.8.2"
 	own, agent := describe(older, "YES", certificateOwn), describe(older, "DISABLED", certificateAgent)
 	none, agentOnNewer := describe(older, "DISABLED", certificateUnset), describe(newer, "YES", certificateAgent)
-	const unverifiable = "setting_incompatible differs from a: ssl_cert is your certificate on a and a generated " +
+	const unverifiable = "setting_incompatible differs from a: ssl_cert is your certificate on a and an automatic " +
 		"certificate on b, so clients that verify the certificate could not connect"
 	for _, tt := range []struct {
 		name            string
@@ -86,10 +86,10 @@ func TestCertificates(t *testing.T) {
 		{"a mirror after a major upgrade", agent, agentOnNewer, ""},
 		{"own on the primary", own, agent, unverifiable},
 		{"own on the primary, with automatic TLS", describe(newer, "YES", certificateOwn), agentOnNewer, unverifiable},
-		{"own on the mirror", agent, own, "setting_differs differs from a: ssl_cert is a generated certificate on a"},
+		{"own on the mirror", agent, own, "setting_differs differs from a: ssl_cert is an automatic certificate on a"},
 		{"no TLS on the mirror", own, none, "setting_incompatible differs from a: have_ssl is YES on a"},
-		{"an older agent", describe(older, "YES", ""), agent, unverifiable},
-		{"an older agent, with automatic TLS", describe(newer, "YES", ""), agentOnNewer, ""},
+		{"an older agent on the primary", describe(older, "YES", ""), agent, ""},
+		{"an older agent on the mirror", describe(newer, "YES", certificateOwn), describe(newer, "YES", ""), ""},
 	} {
 		text, err := tt.primary.Encode()
 		if err != nil {

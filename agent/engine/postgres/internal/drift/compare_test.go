@@ -280,7 +280,7 @@ func TestGeneratedCertificate(t *testing.T) {
 		want            string // the start of the code and text of the only difference
 	}{
 		{own, agent, "clients_locked_out ssl_cert_file is your certificate on "},
-		{agent, own, "setting_differs ssl_cert_file is a generated certificate on "},
+		{agent, own, "setting_differs ssl_cert_file is an automatic certificate on "},
 	} {
 		serves, follows := hostPair()
 		serves.Settings["ssl"], follows.Settings["ssl"] = tt.primary, tt.mirror

@@ -2,9 +2,13 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 )
+
+// ErrRulesNotLoaded comes with the logins of a file that the server has not loaded. Those in force are unknown.
+var ErrRulesNotLoaded = errors.New("the server has not loaded its current login rules")
 
 // OpenLoginLister is an engine whose database can accept a client for its address alone. The gate connects from an
 // address of this host, and must not lend such a login to a client on another machine.

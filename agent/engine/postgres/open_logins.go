@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,8 +23,6 @@ var _ engine.OpenLoginLister = (*Engine)(nil)
 const lastReloadSQL = `select extract(epoch from pg_conf_load_time()),
 	exists (select from pg_hba_file_rules where error is not null and type is null),
 	(pg_stat_file(current_setting('hba_file'))).modification > pg_conf_load_time()`
-
-var errRulesNotLoaded = errors.New("pg_hba.conf has an error or was edited; correct it, and reload the server")
 
 // loadedRules remembers the rules that the server has loaded. A rule that is deleted from pg_hba.conf stays in force
 // until a reload succeeds, but PostgreSQL no longer shows it.
@@ -47,7 +46,7 @@ func (l *loadedRules) update(inFile checks.NetworkRules, lastReload sqlconn.Row)
 		l.rules, l.isKnown = inFile, true
 	}
 	if !l.isKnown {
-		return l.rules, errRulesNotLoaded
+		return l.rules, fmt.Errorf("%w: correct any error in pg_hba.conf, and reload", engine.ErrRulesNotLoaded)
 	}
 	return l.rules, nil
 }
@@ -70,11 +69,8 @@ func (e *Engine) ListOpenLogins(ctx context.Context) ([]engine.OpenLogin, error)
 	if err != nil {
 		return nil, err
 	}
-	inServer, err := e.loadedRules.update(inFile, rows[0])
-	if err != nil {
-		return nil, err
-	}
+	inServer, errUnknown := e.loadedRules.update(inFile, rows[0])
 	loaded, errLoaded := inServer.ListOpenLogins()
 	pending, errPending := inFile.ListOpenLogins()
-	return slices.Concat(pending, loaded), errors.Join(errLoaded, errPending)
+	return slices.Concat(pending, loaded), cmp.Or(errLoaded, errPending, errUnknown)
 }

@@ -86,7 +86,7 @@ func TestOpenLoginLastsUntilAReload(t *testing.T) {
 	wantLent("corrected, but not reloaded", true)
 	check(t, os.Chtimes(name, time.Time{}, time.Now().Add(time.Minute))) // The server shows whole seconds.
 	a.loadedRules = loadedRules{}
-	if _, err := a.ListOpenLogins(timeoutContext(t, eventTimeout)); !errors.Is(err, errRulesNotLoaded) {
+	if _, err := a.ListOpenLogins(timeoutContext(t, eventTimeout)); !errors.Is(err, engine.ErrRulesNotLoaded) {
 		t.Errorf("a new agent takes the edited file for loaded: %v", err)
 	}
 	reload()

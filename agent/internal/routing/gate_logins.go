@@ -117,6 +117,9 @@ func (g *loginGuard) updateLogins(ctx context.Context) (time.Duration, error) {
 	defer cancel()
 	began := clock.Now()
 	logins, err := g.database.ListOpenLogins(ctx)
+	if errors.Is(err, engine.ErrRulesNotLoaded) && g.hasCheckedFile() {
+		err = nil // The previous process has checked the rules that were loaded then.
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -194,7 +197,10 @@ func (g *loginGuard) checkLogins() []warning.Finding {
 		return nil
 	}
 	result := g.result.Load()
-	if failure := g.failure.Load(); result == nil && failure != nil && g.waited.Load() {
+	failure := g.failure.Load()
+	// A server that is only starting is no reason to warn before a client has waited.
+	isLasting := failure != nil && (g.waited.Load() || errors.Is(*failure, engine.ErrRulesNotLoaded))
+	if result == nil && isLasting {
 		return []warning.Finding{{Certain: true, Warning: warning.GateRefusesClients.With(
 			"the gates refuse remote clients, because the agent cannot find out which logins need no password: "+
 				engine.OneLine((*failure).Error()), "fix that cause; witness-agent doctor tests the agent's login")}}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -18,11 +19,12 @@ import (
 // openDatabase reports its logins, and is down while it has nil.
 type openDatabase struct {
 	logins atomic.Pointer[[]engine.OpenLogin]
+	err    error // returned with the logins
 }
 
 func (d *openDatabase) ListOpenLogins(context.Context) ([]engine.OpenLogin, error) {
 	if logins := d.logins.Load(); logins != nil {
-		return *logins, nil
+		return *logins, d.err
 	}
 	return nil, errors.New("the server is down")
 }
@@ -76,6 +78,29 @@ func TestRestartWhileTheAgentCannotLogIn(t *testing.T) {
 			synctest.Wait()
 		}
 	})
+}
+
+func TestRulesThatAreNotLoaded(t *testing.T) {
+	for _, c := range []struct{ wasChecked, lends, wantRefusal bool }{
+		{false, false, true}, {true, false, false}, {true, true, true},
+	} {
+		path := filepath.Join(t.TempDir(), "checked")
+		if c.wasChecked {
+			if err := os.WriteFile(path, nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		synctest.Test(t, func(t *testing.T) {
+			database := &openDatabase{err: engine.ErrRulesNotLoaded}
+			database.logins.Store(&[]engine.OpenLogin{newOpenLogin(c.lends)})
+			g, connect := startLoginGuard(t.Context(), database, path)
+			time.Sleep(2 * loginCheckInterval)
+			found := g.checkLogins() // A standby must warn before it has clients.
+			if err := connect(time.Second); (err != nil) != c.wantRefusal || (len(found) > 0) != c.wantRefusal {
+				t.Errorf("%+v: the client gets %v, and the warnings are %v", c, err, found)
+			}
+		})
+	}
 }
 
 func TestLoginGuard(t *testing.T) {

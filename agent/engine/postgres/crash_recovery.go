@@ -28,7 +28,7 @@ import (
 )
 
 // Until its first checkpoint, a promoted server's pg_control keeps the promotion LSN as its minimum recovery point.
-// Crash recovery as a primary ignores that point. But the agent starts every server as a standby, which checks there
+// Crash recovery as a primary ignores that point. But the agent restarts a server as a standby, which checks there
 // that all pages referenced so far exist. Pages of a table that was dropped or truncated after the promotion do not, so
 // every start fails although the data is intact. The engine then recovers it as a primary in single-user mode. That
 // writes a checkpoint and forces a rewind, so it is done only when needed.

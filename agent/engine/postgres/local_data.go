@@ -58,6 +58,9 @@ func (e *Engine) keepUnloggedRows(ctx context.Context) error {
 	if err != nil || c.State != "shut down" { // After a crash, any start empties them.
 		return err
 	}
+	if err := e.checkAutoConf(); err != nil { // ALTER SYSTEM could let the server acknowledge commits.
+		return err
+	}
 	return e.writeGate(func(files *owner.Files) error { return files.Remove(pgconf.StandbySignal) })
 }
 

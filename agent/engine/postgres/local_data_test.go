@@ -61,15 +61,18 @@ func TestLocalTables(t *testing.T) {
 
 func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
 	t.Parallel()
-	for _, state := range []string{"stopped", "needs a restart"} {
+	for _, state := range []string{"stopped", "needs a restart", "an earlier attempt has failed"} {
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
 			a, b := newHosts(t)
 			a.startedByHand("max_wal_senders = 1")
 			a.mustExec("create unlogged table cart as select 1 n")
 			check(t, appendText(a.inst.Path("postgresql.conf"), "max_wal_senders = 5\n"))
-			if state == "stopped" {
+			if state != "needs a restart" {
 				a.byHand("stop")
+			}
+			if state == "an earlier attempt has failed" {
+				check(t, a.ensureGate())
 			}
 			a.becomePrimary(b)
 			if n := a.queryValue("select count(*) from cart"); n != "1" {

@@ -40,7 +40,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 		return nil, err
 	}
 	if err := e.checkRest(ctx); err != nil {
-		// A standby is harmless, and steps that depend on the gate check again.
+		// This start holds all commits, and steps that depend on the gate check again.
 		e.log.WarnContext(ctx, "restart gate is open", slog.Any("error", err))
 	}
 	if err := e.inst.CheckTablespaceMounts(); err != nil {

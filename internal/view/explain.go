@@ -115,7 +115,7 @@ func Preconditions(q *witnessv1.Verdict, accepted ...string) [][]table.Cell {
 		case c.GetPrimaryLoss():
 			mark = table.Cell{Text: "wait", Style: table.Faint}
 			detail += "; this only delays a failover (" + c.GetReason() + ")"
-		case slices.Contains(accepted, waivingFlags[c.GetReason()]):
+		case slices.Contains(accepted, findWaivingFlag(c)):
 			mark = table.Cell{Text: "accepted", Style: table.Warn}
 		default:
 			mark = table.Cell{Text: "FAIL", Style: table.Bad}
@@ -132,16 +132,18 @@ const (
 	AcceptDiscardFlag  = "--accept-discard"
 )
 
-// waivingFlags has the flag for each reason that can be waived.
-var waivingFlags = map[string]string{"CRITICAL_WARNING": AcceptWarningsFlag, "WOULD_DISCARD": AcceptDiscardFlag}
+// findWaivingFlag returns the flag that waives a precondition, or "".
+func findWaivingFlag(c *witnessv1.Precondition) string {
+	return map[string]string{"CRITICAL_WARNING": AcceptWarningsFlag, "WOULD_DISCARD": AcceptDiscardFlag}[c.GetReason()]
+}
 
 // NeededFlags returns the flags with which a switchover would start. It returns nil if none is needed, or none helps.
 func NeededFlags(q *witnessv1.Verdict) (flags []string) {
 	for _, c := range q.GetPreconditions() {
 		switch {
 		case c.GetOk():
-		case waivingFlags[c.GetReason()] != "":
-			flags = append(flags, waivingFlags[c.GetReason()])
+		case findWaivingFlag(c) != "":
+			flags = append(flags, findWaivingFlag(c))
 		default:
 			return nil
 		}

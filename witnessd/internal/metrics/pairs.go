@@ -185,7 +185,7 @@ func (m *pairMetrics) addPair(name *dto.LabelPair, p *witnessv1.Pair) {
 		gauge(m.since, float64(c.GetAt().AsTime().UnixMilli())/1000)
 		if c.GetServed() {
 			addDuration(m.lasted, c.GetOutage(), false)
-			addDuration(m.lost, c.GetLoss(), c.GetLossMore())
+			addDuration(m.lost, c.GetLoss(), c.GetLossMore() && !c.GetOnlyUnlogged())
 		}
 	}
 	i := slices.IndexFunc(p.GetHosts(), func(h *witnessv1.HostState) bool { return h.GetHost() == p.GetPrimary() })

@@ -180,7 +180,8 @@ func (s *State) markAcknowledged() {
 
 // reportedMarks returns the marks for witness and partner. The primary's mark then includes its canceled waits, so that
 // the mirror is not promoted without those commits. This host keeps that part only if it comes back in a response. If
-// nobody has received it, the mirror was rightly promoted, and this host saves the commits and rejoins.
+// nobody has received it, the mirror was rightly promoted, and this host saves the commits and rejoins. If it arrives
+// before the new primary's first mark, this host keeps the commits until an operator decides (rule R28).
 func (s *State) reportedMarks() lineage.Marks {
 	d := &s.data
 	mark := d.own

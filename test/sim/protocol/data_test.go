@@ -97,12 +97,14 @@ func (d *database) refusesPromotion(do hold.Do) bool {
 	return older
 }
 
-// refusesRejoin is the engine's part of rule R28. It too must never hit an ordinary rejoin.
+// refusesRejoin is the engine's part of rule R28. It too must never hit an ordinary rejoin. The mark of a
+// canceled commit can arrive after the promotion, and then protects that commit like any other.
 func (d *database) refusesRejoin(do hold.Do, p *database) bool {
 	w := d.h.w
 	keeps := lineage.WouldDiscard(d.recovered(), p.recovered(), do.Keep[:]...) ||
 		do.Joined && p.recovered().Lacks(d.recovered().End())
-	if keeps && !w.reverted && p.h == w.primary() && uint64(d.h.opEpoch) == uint64(w.record.Epoch) {
+	isExplained := w.reverted || (d.hasWrite(d.canceled) && !p.hasWrite(d.canceled))
+	if keeps && !isExplained && p.h == w.primary() && uint64(d.h.opEpoch) == uint64(w.record.Epoch) {
 		w.violate("R28: %s refuses to rejoin, although no disk went back", d.h.name)
 	}
 	return keeps

@@ -137,7 +137,13 @@ func (s *schedule) recoverAll() {
 		}
 		return !slices.ContainsFunc(s.agents, s.isKeptOff)
 	}
-	if !s.runUntil(4*time.Minute, allAlive) {
+	// A restored witness records a break glass only once an operator has added the hosts that its backup lacks.
+	isRestored := func(w *world) bool { return w.record.Stage == pair.StageRestored }
+	hasEnded := s.runUntil(4*time.Minute, allAlive)
+	if !hasEnded && slices.ContainsFunc(s.pairs, isRestored) {
+		hasEnded = s.assistUntil(recoveryTimeout, allAlive)
+	}
+	if !hasEnded {
 		first.stall("dead end", "what an operator keeps a host off for does not end")
 		return
 	}

@@ -64,7 +64,14 @@ func (h *Host) CutToward(other *Host) error { return h.space.dropTraffic(other.s
 // StallReplication drops only what this host's database sends to another host, until resume is called.
 func (h *Host) StallReplication(to *Host) (resume func() error, err error) {
 	rule := fmt.Sprintf("to %s ipproto tcp sport %s blackhole", to.space.address, h.databasePort())
-	return func() error { return h.space.runIP("rule del " + rule) }, h.space.runIP("rule add " + rule)
+	boot := h.space.file.Load()
+	resume = func() error {
+		if h.space.file.Load() != boot {
+			return nil // A reboot has removed the rule.
+		}
+		return h.space.runIP("rule del " + rule)
+	}
+	return resume, h.space.runIP("rule add " + rule)
 }
 
 // RestoreToward undoes CutToward.

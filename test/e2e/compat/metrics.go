@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
+	"strings"
 )
 
 // scrape returns the metrics of all nodes and agents of the healthy system.
@@ -30,5 +32,7 @@ func (u *upgrade) scrape(ctx context.Context) (features, error) {
 		}
 		metrics.addMetrics(string(text))
 	}
+	// A healthy system has these series only by chance, as while a check is pending.
+	maps.DeleteFunc(metrics, func(feature string, _ bool) bool { return strings.Contains(feature, "_warning_info ") })
 	return metrics, nil
 }

@@ -133,7 +133,8 @@ func (h *host) wasReplaced() bool {
 // missedBreakGlass reports whether h knows nothing of a recorded break glass, so that its own epoch may be the lower one.
 // Here too, break-glass.md says to stop.
 func (h *host) missedBreakGlass() bool {
-	return h.w.record.Epoch >= pair.Epoch(h.file.Epoch)+1_000_000
+	recorded := max(h.w.record.Epoch, h.w.unrestored.Epoch) // The operator remembers what a restore has forgotten.
+	return recorded >= pair.Epoch(h.file.Epoch)+1_000_000
 }
 
 func (h *host) hasUnrecordedOverride() bool {

@@ -3,8 +3,12 @@ package commitrate
 
 import "time"
 
-// window is the least time over which a rate is averaged. The most is about twice that, the interval of the charts.
-const window = 5 * time.Second
+const (
+	// window is the least time over which a rate is averaged. The most is about twice that, the interval of the charts.
+	window = 5 * time.Second
+	// firstWindow replaces it on a new primary, so that the rate is not missing for long after a change of roles.
+	firstWindow = time.Second
+)
 
 type reading struct {
 	count uint64
@@ -17,17 +21,17 @@ type Meter struct {
 	older, newer reading
 }
 
-// Add records the count, and returns transactions per second, or nil until a window has passed. A count from another
+// Add records the count, and returns transactions per second, or nil until firstWindow has passed. A count from another
 // timeline or a lower one begins anew.
 func (m *Meter) Add(timeline, count uint64, at time.Time) *float32 {
 	now := reading{count, at}
 	switch {
 	case m.newer.at.IsZero() || timeline != m.timeline || count < m.newer.count:
-		*m = Meter{timeline: timeline, newer: now}
+		*m = Meter{timeline: timeline, older: now, newer: now}
 	case at.Sub(m.newer.at) >= window:
 		m.older, m.newer = m.newer, now
 	}
-	if m.older.at.IsZero() {
+	if at.Sub(m.older.at) < firstWindow {
 		return nil
 	}
 	return new(float32(float64(count-m.older.count) / at.Sub(m.older.at).Seconds()))

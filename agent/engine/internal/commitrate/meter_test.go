@@ -13,7 +13,7 @@ func TestMeter(t *testing.T) {
 		timeline, count uint64
 		want            float32
 	}{
-		{1, 1, 1000, unknown}, {4, 1, 1300, unknown}, {6, 1, 1500, 100}, {9, 1, 1800, 100},
+		{1, 1, 1000, unknown}, {4, 1, 1300, 100}, {6, 1, 1500, 100}, {9, 1, 1800, 100},
 		{11, 1, 1800, 60}, {16, 1, 1800, 0}, // commits have stopped
 		{17, 1, 5, unknown}, {22, 1, 15, 2}, // the count was reset
 		{90, 2, 9000, unknown}, // promoted again

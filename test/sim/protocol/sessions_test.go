@@ -54,8 +54,9 @@ func (h *host) updateSessions() {
 	if f.withheld {
 		return
 	}
-	mirror := h.w.hosts[string(h.w.record.Mirror)]
-	r := &h.w.record // A restored record may be armed although the pair is not, and decides nothing (rule R15).
+	r := &h.w.record
+	mirror := h.w.hosts[string(r.Mirror)]
+	// A restored record may be armed although the pair is not, and decides nothing (rule R15).
 	mayFailOver := r.Right == pair.RightLeased && r.Stage != pair.StageRestored && h == h.w.primary()
 	if f.answer != 0 && !d.Discard && mayFailOver && !mirror.db.hasWrite(f.answer) && mirror.db.damagedAt == 0 {
 		h.w.violate("%s delivers the success of write %d, which %s lacks", h.name, f.answer, mirror.name)

@@ -6,7 +6,7 @@ import "time"
 const (
 	// window is the least time over which a rate is averaged. The most is about twice that, the interval of the charts.
 	window = 5 * time.Second
-	// firstWindow replaces it on a new primary, so that the rate is not missing for long after a change of roles.
+	// firstWindow replaces window on a new primary, so that the rate is not missing for long after a change of roles.
 	firstWindow = time.Second
 )
 

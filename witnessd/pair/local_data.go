@@ -156,5 +156,27 @@ func (w *Watch) addDiscarded(r *Record, t *Toll, l loss) {
 	if found.Check == "" && w.lastKnown(*r, r.Mirror).Report.Engine.SlotsMissing != "" {
 		clauses = append(clauses, fmt.Sprintf("any failover slots that %s had not synchronized were discarded", r.Mirror))
 	}
+	if len(clauses) == 0 && mayHaveUnreportedData(r, &primary.Report) {
+		clauses = append(clauses,
+			fmt.Sprintf("any unlogged tables or logical slots that %s had not yet reported were discarded", r.Primary))
+	}
 	t.Discarded = strings.Join(clauses, "; ")
+}
+
+// mayHaveUnreportedData reports whether a primary that can have local data hands over without a new look.
+func mayHaveUnreportedData(r *Record, primary *Report) bool {
+	if primary.LocalData == nil { // The engine has none, or the agent is of 0.5.0 and only warns.
+		return r.Procedure.AcceptDiscard && primary.Member.Engine == "postgres"
+	}
+	return r.Procedure.AcceptDiscard || primary.LocalData.Check == ""
+}
+
+// trackLocalData keeps the primary's last result once it has released its epoch. Its agent drops the result with the
+// order to look, which can be before the promotion records what was discarded.
+func (s *LastReport) trackLocalData(previous *Report) {
+	hasReleased := s.Report.Released == s.Report.Epoch && previous.Epoch == s.Report.Epoch
+	isDropped := s.Report.LocalData != nil && s.Report.LocalData.Check == ""
+	if hasReleased && isDropped && previous.LocalData != nil && previous.LocalData.Check != "" {
+		s.Report.LocalData = previous.LocalData
+	}
 }

@@ -183,6 +183,59 @@ func TestWarningsStandInForLocalData(t *testing.T) {
 	}
 }
 
+const unreported = "any unlogged tables or logical slots that a had not yet reported were discarded"
+
+// TestOnlyANewLookProvesThatNothingWasDiscarded: the periodic look is seconds old.
+func TestOnlyANewLookProvesThatNothingWasDiscarded(t *testing.T) {
+	for name, c := range map[string]struct {
+		start func(l *leader)
+		want  string
+	}{
+		"checked": {func(l *leader) {
+			l.mustSubmit(pair.SwitchoverRequest{})
+			l.answerCheck(pair.LocalData{})
+		}, ""},
+		"checked, with an empty table": {func(l *leader) {
+			l.mustSubmit(pair.SwitchoverRequest{})
+			l.answerCheck(pair.LocalData{HasUnlogged: true})
+		}, "any unlogged tables were emptied"},
+		"the host shuts down": {func(l *leader) {
+			l.sendReport("a", withLocalData(pair.LocalData{}), func(r *pair.Report) {
+				r.ShuttingDown, r.AskSwitchover = true, true
+			})
+		}, unreported},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := leaderWithLocalData(t, pair.LocalData{})
+			c.start(l)
+			l.sendReport("a", withLocalData(pair.LocalData{}), withRelease(true)) // The order to look has ended.
+			l.sendReport("b", partnerReleased(true))
+			l.wantEpoch("b", 2)
+			if got := l.r.Cost.Discarded; got != c.want {
+				t.Errorf("discarded %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+func TestOlderAgentProvesNothingAboutDiscards(t *testing.T) {
+	for engine, want := range map[string]string{"postgres": unreported, "mariadb": ""} {
+		l := armedLeader(t)
+		l.requestLease("a")
+		l.mustSubmit(pair.SwitchoverRequest{AcceptDiscard: true})
+		for i := range l.r.Members {
+			l.r.Members[i].Engine = engine
+		}
+		asEngine := func(r *pair.Report) { r.Member.Engine = engine }
+		l.sendReport("a", withRelease(true), asEngine)
+		l.sendReport("b", partnerReleased(true), asEngine)
+		l.wantEpoch("b", 2)
+		if got := l.r.Cost.Discarded; got != want {
+			t.Errorf("%s: discarded %q, want %q", engine, got, want)
+		}
+	}
+}
+
 func TestSwitchoverRecordsWhatItDiscarded(t *testing.T) {
 	warns := func(codes ...string) func(*pair.Report) {
 		return func(r *pair.Report) {
@@ -197,7 +250,7 @@ func TestSwitchoverRecordsWhatItDiscarded(t *testing.T) {
 		warnings []string
 		want     string
 	}{
-		"nothing": {want: "lost nothing"},
+		"nothing yet": {want: "lost no logged commit; " + unreported},
 		"slot": {found: unreadSlot,
 			want: "lost no logged commit; logical slots were discarded with their unread changes (hourly)"},
 		"rows": {filledTable, []string{"unlogged_tables"},
@@ -206,7 +259,8 @@ func TestSwitchoverRecordsWhatItDiscarded(t *testing.T) {
 		"only a warning":                 {warnings: []string{"unlogged_tables"}, want: emptied},
 		"failed look": {found: pair.LocalData{Err: "timeout"},
 			want: emptied + "; a could not check for logical slots"},
-		"another warning after": {warnings: []string{"unlogged_tables", "binlog_suspect"}, want: unknown},
+		"another warning after": {warnings: []string{"unlogged_tables", "binlog_suspect"},
+			want: unknown + "; " + unreported},
 		"another warning before": {pair.LocalData{HasUnlogged: true}, []string{"binlog_suspect", "unlogged_tables"},
 			unknown + "; any unlogged tables were emptied"},
 	} {

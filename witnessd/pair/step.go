@@ -92,6 +92,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	latest.trackReplication(seen.replicatedAt)
 	latest.trackHeld(seen, &r.Policy)
 	latest.trackDurability(seen.durability)
+	latest.trackLocalData(&seen.Report)
 	latest.trackOlderNote(seen.olderNoted)
 	if r.IsReplica(e.Report.Host) {
 		*seen = latest

@@ -61,6 +61,9 @@ const (
 	// Started has fingerprints of the settings and key files of the last start that worked.
 	// If lost: A changed setting that fails in recovery can cost one clone.
 	Started = ".started"
+	// FirstStart shows that a new pair's primary has not been promoted yet.
+	// If lost: A retry of that promotion empties unlogged tables.
+	FirstStart = ".first"
 	// VirtualIPs lists the virtual IPs that the partner has had.
 	// If lost: A restarted agent does not take an address for which a switch still answers ARP.
 	VirtualIPs = ".vip"

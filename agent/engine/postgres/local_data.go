@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
@@ -18,6 +19,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/unlogged"
+	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // ListLocalData implements [engine.LocalDataLister]. The agent restarts a server as a standby, which empties its
@@ -42,6 +45,29 @@ func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (fo
 	err = cmp.Or(slotsErr, err)
 	found.Incomplete = found.Incomplete || err != nil
 	return found, err
+}
+
+// adoptOrStartKeepingRows is adoptOrStart, and lets keepUnloggedRows act if this is a new pair's primary. The absence
+// of marks does not prove that, because an accepted loss voids them. The absence of the restart gate does, but an
+// attempt that fails installs the gate, so a file carries the fact to the retry.
+func (e *Engine) adoptOrStartKeepingRows(ctx context.Context, peer engine.Peer) (*postmaster.Run, error) {
+	file, isFirstAttempt := e.inst.StateFile(agentfile.FirstStart), !e.inst.HasGate()
+	running, _ := e.currentRun() // adoptOrStart reports the error.
+	// A failover to a running mirror must not wait for the state directory.
+	isRetry := running == nil && fsutil.Exists(file)
+	if !peer.Mark.IsZero() || (!isFirstAttempt && !isRetry) {
+		return e.adoptOrStart(ctx)
+	}
+	if file != "" {
+		_ = safefile.Replace(file, nil, true) // Without it, only a retry loses the rows.
+	}
+	e.isNewPrimary = true
+	defer func() { e.isNewPrimary = false }()
+	r, err := e.adoptOrStart(ctx)
+	if err == nil {
+		_ = safefile.Remove(file) // A state directory that fails must not stop the promotion.
+	}
+	return r, err
 }
 
 // keepUnloggedRows lets a new pair's primary start without the recovery that would empty its unlogged tables. That is

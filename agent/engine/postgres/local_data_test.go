@@ -72,7 +72,13 @@ func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
 				a.byHand("stop")
 			}
 			if state == "an earlier attempt has failed" {
-				check(t, a.ensureGate())
+				config := a.inst.Path("postgresql.conf")
+				valid, err := os.ReadFile(config)
+				check(t, errors.Join(err, appendText(config, "no_such_setting = 1\n")))
+				if a.Promote(timeoutContext(t, eventTimeout), b.asPeer()) == nil || !a.inst.HasGate() {
+					t.Fatal("the first attempt has not failed after it installed the restart gate")
+				}
+				check(t, os.WriteFile(config, valid, 0o600))
 			}
 			a.becomePrimary(b)
 			if n := a.queryValue("select count(*) from cart"); n != "1" {
@@ -85,6 +91,14 @@ func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
 				t.Errorf("commits are %v, want held", got)
 			}
 			b.becomeMirror(a)
+
+			const timeline = "select substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"
+			first := a.queryValue(timeline)
+			check(t, a.Stop(timeoutContext(t, eventTimeout)))
+			a.becomePrimary(b)
+			if a.queryValue(timeline) == first {
+				t.Error("a later start without a mark has continued the timeline")
+			}
 		})
 	}
 }

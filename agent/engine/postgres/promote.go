@@ -103,10 +103,7 @@ func (e *Engine) startForPromotion(ctx context.Context, a *attempt) (err error) 
 	if err := e.checkSystemID(ctx, a); err != nil {
 		return err
 	}
-	e.isNewPrimary = a.peer.Mark.IsZero() && e.highWaterLSN() == 0 // Both outlast a start that fails.
-	a.run, err = e.adoptOrStart(ctx)
-	e.isNewPrimary = false
-	if err != nil {
+	if a.run, err = e.adoptOrStartKeepingRows(ctx, a.peer); err != nil {
 		return err
 	}
 	if err := unlessLocked(e.queryRole, e.readRoleFromFiles)(ctx, a); err != nil {

@@ -2,6 +2,7 @@ package arbiter_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,6 +56,12 @@ func TestDiscardWithAnOlderNode(t *testing.T) {
 			})
 			reportFor(time.Second, a, b)
 			r := c.readPair(o, "sales").Record
+			isNamed := slices.ContainsFunc(c.ledger.Events(ledger.EventFilter{}), func(e ledger.Event) bool {
+				return strings.Contains(e.Fact.Cause, "unlogged tables were emptied")
+			})
+			if !isNamed && !isRecorded {
+				t.Errorf("at level %d, no event names the tables", level)
+			}
 			if r.Epoch != 2 || !r.Cost.LossMore || (r.Cost.Discarded != "") != isRecorded {
 				t.Errorf("at level %d: epoch %d, cost %+v", level, r.Epoch, r.Cost)
 			}

@@ -45,6 +45,9 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		if t.hosts[b.To] != t.reporter { // else the answer to this heartbeat waits for the promotion
 			t.nudgeHost(b.To) // its next heartbeat comes while this is recorded
 		}
+		if !t.Ledger.SupportsDiscard() || ps.record.MeasuredByDrill() {
+			b = nameDiscardedInCause(b)
+		}
 		// Omit the Toll (the failover's cost) if an older node could not read it. Omit it for a drill too, unless
 		// an older node would then forget the last cost.
 		if !t.Ledger.SupportsSharedConfig() || t.Ledger.SupportsOutages() && ps.record.MeasuredByDrill() {
@@ -156,4 +159,12 @@ func (t *Term) dropProposal(ps *pairState) {
 	}
 	ps.dropAt = t.now.Add(dropBackoff(ps.drops))
 	t.scheduleTimer(ps)
+}
+
+// nameDiscardedInCause puts what a switchover discards into its event, for a Toll that is not recorded whole.
+func nameDiscardedInCause(b pair.Promote) pair.Promote {
+	if b.Toll != nil && b.Toll.Discarded != "" {
+		b.Cause += "; " + b.Toll.Discarded
+	}
+	return b
 }

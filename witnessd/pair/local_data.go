@@ -166,7 +166,7 @@ func (w *Watch) addDiscarded(r *Record, t *Toll, l loss) {
 // mayHaveUnreportedData reports whether a primary that can have local data hands over without a new look.
 func mayHaveUnreportedData(r *Record, primary *Report) bool {
 	if primary.LocalData == nil { // The engine has none, or the agent is of 0.5.0 and only warns.
-		return r.Procedure.AcceptDiscard && primary.Member.Engine == "postgres"
+		return primary.Member.Engine == "postgres"
 	}
 	return r.Procedure.AcceptDiscard || primary.LocalData.Check == ""
 }

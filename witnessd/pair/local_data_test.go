@@ -222,7 +222,7 @@ func TestOlderAgentProvesNothingAboutDiscards(t *testing.T) {
 	for engine, want := range map[string]string{"postgres": unreported, "mariadb": ""} {
 		l := armedLeader(t)
 		l.requestLease("a")
-		l.mustSubmit(pair.SwitchoverRequest{AcceptDiscard: true})
+		l.mustSubmit(pair.SwitchoverRequest{})
 		for i := range l.r.Members {
 			l.r.Members[i].Engine = engine
 		}

@@ -134,7 +134,13 @@ const (
 
 // findWaivingFlag returns the flag that waives a precondition, or "".
 func findWaivingFlag(c *witnessv1.Precondition) string {
-	return map[string]string{"CRITICAL_WARNING": AcceptWarningsFlag, "WOULD_DISCARD": AcceptDiscardFlag}[c.GetReason()]
+	switch c.GetReason() {
+	case "CRITICAL_WARNING":
+		return AcceptWarningsFlag
+	case "WOULD_DISCARD":
+		return AcceptDiscardFlag
+	}
+	return ""
 }
 
 // NeededFlags returns the flags with which a switchover would start. It returns nil if none is needed, or none helps.

@@ -159,7 +159,7 @@ func recordedIncident(i incident.Incident) incidentRow {
 	}
 	if r.Lost = i.LossMs > 0 || i.LossMore; i.Measured && !r.Lost {
 		downtime := formatText(view.IncidentDowntime(i))
-		r.Cost = downtime + " without a primary, nothing lost"
+		r.Cost = downtime + " without a primary, no logged commit lost"
 		if i.Unexamined {
 			r.Cost = downtime + " without a primary, no loss known"
 		}

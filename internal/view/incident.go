@@ -120,5 +120,5 @@ func EventImpact(e *witnessv1.Event) string {
 	if i.Unexamined {
 		return "clients were without a primary for " + IncidentDowntime(i) + "; no loss is known"
 	}
-	return "clients were without a primary for " + IncidentDowntime(i) + " and lost nothing"
+	return "clients were without a primary for " + IncidentDowntime(i) + " and lost no logged commit"
 }

@@ -106,6 +106,8 @@ func lossText(p *witnessv1.Pair) string {
 // noLossText claims no more than is proved of a change of primary that shows no loss.
 func noLossText(c *witnessv1.Cost) string {
 	switch {
+	case c.GetProcedure() == "": // A restart in the outage may have emptied unlogged tables.
+		return "no logged commit lost"
 	case c.GetFormer() == "" && c.GetDiscarded() != "":
 		return "no logged commit lost"
 	case c.GetFormer() == "":

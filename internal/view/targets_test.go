@@ -39,7 +39,8 @@ func TestTargets(t *testing.T) {
 // TestLost checks how a forced failover's data loss is shown, including unknown amounts.
 func TestLost(t *testing.T) {
 	for want, c := range map[string]*witnessv1.Cost{
-		"nothing lost":                                {},
+		"nothing lost":                                {Procedure: "p-1"},
+		"no logged commit":                            {}, // an outage without a failover
 		"no logged commit lost":                       {LossMore: true, OnlyUnlogged: new(true), Discarded: new("tables")},
 		"an unknown number of commits lost":           {LossMore: true},
 		"at most 40s of commits lost":                 {Loss: durationpb.New(40 * time.Second)},

@@ -82,7 +82,7 @@ func (e *Engine) refreshSourceFilter(ctx context.Context, peer engine.Peer) erro
 	}
 	defer s.Close()
 	filters, err := s.BinlogFilters(ctx)
-	if err != nil {
+	if err != nil || e.currentPeer().Address != peer.Address { // The answer can outlast a failover.
 		return err
 	}
 	return e.inst.UpdateMeta(func(n *instance.Meta) {

@@ -36,6 +36,7 @@ type loginGuard struct {
 	// checkedPath names a file that exists while no open login matches an address of this host. It carries that result to
 	// the next agent process, whose own login the database may refuse while it accepts clients.
 	checkedPath string
+	wasChecked  bool // that file existed when this process began to watch; used only by watchLogins
 	// listSources returns this host's addresses; see [listSources].
 	listSources func(ctx context.Context, withNames bool, previous sourceSet) (sourceSet, error)
 
@@ -89,12 +90,13 @@ func newLoginGuard(database engine.OpenLoginLister, advertised func() []netip.Ad
 // watchLogins polls the database until ctx ends. A failed check leaves the previous result in force, also
 // that of the previous agent process.
 func (g *loginGuard) watchLogins(ctx context.Context) {
+	g.wasChecked = g.hasCheckedFile()
 	for ctx.Err() == nil {
 		took, err := g.updateLogins(ctx)
 		if err != nil {
 			g.failure.Store(&err)
 		}
-		if g.result.Load() == nil && g.hasCheckedFile() {
+		if g.result.Load() == nil && g.wasChecked {
 			g.setResult(&openLogins{})
 		}
 		interval := min(max(loginCheckInterval, loginCheckIdleFactor*took), maxLoginCheckInterval)
@@ -117,7 +119,7 @@ func (g *loginGuard) updateLogins(ctx context.Context) (time.Duration, error) {
 	defer cancel()
 	began := clock.Now()
 	logins, err := g.database.ListOpenLogins(ctx)
-	if errors.Is(err, engine.ErrRulesNotLoaded) && g.hasCheckedFile() {
+	if errors.Is(err, engine.ErrRulesNotLoaded) && g.wasChecked {
 		err = nil // The previous process has checked the rules that were loaded then.
 	}
 	if err != nil {

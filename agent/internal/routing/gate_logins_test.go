@@ -99,6 +99,11 @@ func TestRulesThatAreNotLoaded(t *testing.T) {
 			if err := connect(time.Second); (err != nil) != c.wantRefusal || (len(found) > 0) != c.wantRefusal {
 				t.Errorf("%+v: the client gets %v, and the warnings are %v", c, err, found)
 			}
+			database.logins.Store(&[]engine.OpenLogin{})
+			time.Sleep(2 * loginCheckInterval)
+			if err := connect(time.Second); (err == nil) != c.wasChecked {
+				t.Errorf("%+v: once the file has no such rule, the client gets %v", c, err)
+			}
 		})
 	}
 }

@@ -32,7 +32,14 @@ func (u *upgrade) scrape(ctx context.Context) (features, error) {
 		}
 		metrics.addMetrics(string(text))
 	}
-	// A healthy system has these series only by chance, as while a check is pending.
-	maps.DeleteFunc(metrics, func(feature string, _ bool) bool { return strings.Contains(feature, "_warning_info ") })
 	return metrics, nil
+}
+
+// dropAbsentWarnings removes the metrics of warnings of which next has no series. A healthy system has those only by
+// chance, as while a check is pending.
+func (f features) dropAbsentWarnings(next features) {
+	maps.DeleteFunc(f, func(feature string, _ bool) bool {
+		name, _, _ := strings.Cut(feature, " ")
+		return strings.HasSuffix(name, "_warning_info") && !next[name+" is a gauge"]
+	})
 }

@@ -206,5 +206,6 @@ func (u *upgrade) compareWithOld(ctx context.Context) error {
 	if n := len(u.events); n == 0 || len(events) < n || !slices.EqualFunc(u.events, events[:n], same) {
 		errEvents = fmt.Errorf("the history does not begin with the %d events of the old release", n)
 	}
+	u.metrics.dropAbsentWarnings(metrics)
 	return errors.Join(errRecord, errEvents, compare("metrics and labels", u.metrics, metrics, u.next.announced))
 }

@@ -101,9 +101,10 @@ func (d *database) refusesPromotion(do hold.Do) bool {
 // canceled commit can arrive after the promotion, and then protects that commit like any other.
 func (d *database) refusesRejoin(do hold.Do, p *database) bool {
 	w := d.h.w
-	keeps := lineage.WouldDiscard(d.recovered(), p.recovered(), do.Keep[:]...) ||
-		do.Joined && p.recovered().Lacks(d.recovered().End())
-	isExplained := w.reverted || (d.hasWrite(d.canceled) && !p.hasWrite(d.canceled))
+	isMarked := lineage.WouldDiscard(d.recovered(), p.recovered(), do.Keep[:]...)
+	keeps := isMarked || (do.Joined && p.recovered().Lacks(d.recovered().End()))
+	keepsCanceled := isMarked && d.hasWrite(d.canceled) && !p.hasWrite(d.canceled)
+	isExplained := w.reverted || keepsCanceled
 	if keeps && !isExplained && p.h == w.primary() && uint64(d.h.opEpoch) == uint64(w.record.Epoch) {
 		w.violate("R28: %s refuses to rejoin, although no disk went back", d.h.name)
 	}

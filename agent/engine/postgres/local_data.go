@@ -121,8 +121,8 @@ func (e *Engine) listFilledTables(
 // unloggedRelationsSQL returns the tables and sequences among the given files, each with a query for whether it has
 // anything to lose. A sequence that belongs to an unlogged table shares the fate of that table's rows.
 const unloggedRelationsSQL = `select nspname || '.' || relname,
-		format(case relkind when 'r' then 'select exists (select from only %I.%I)' else 'select is_called from %I.%I' end,
-			nspname, relname)
+		format(case relkind when 'r' then 'select exists (select from only %I.%I)'
+			else 'select exists (select from %I.%I where is_called)' end, nspname, relname)
 	from pg_class c join pg_namespace n on n.oid = relnamespace
 	where c.oid = any (array(select pg_filenode_relation(t, f)::oid from unnest($1::oid[], $2::oid[]) files (t, f)))
 		and (relkind = 'r' or relkind = 'S' and not exists (select from pg_depend join pg_class o on o.oid = refobjid

@@ -59,6 +59,21 @@ func TestLocalTables(t *testing.T) {
 	}
 }
 
+// TestSequenceWithoutARow: some versions promote a standby with a zeroed page for a new unlogged sequence.
+func TestSequenceWithoutARow(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	a.startedByHand()
+	a.mustExec("create unlogged sequence ids")
+	file := a.inst.Path(a.queryValue("select pg_relation_filepath('ids')"))
+	a.byHand("stop")
+	check(t, os.WriteFile(file, make([]byte, 8192), 0o600))
+	a.becomePrimary(b)
+	if found := a.listLocalData(t, disposing("")); !found.IsEmpty() {
+		t.Errorf("found %+v", found)
+	}
+}
+
 func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
 	t.Parallel()
 	for _, state := range []string{"stopped", "needs a restart", "an earlier attempt has failed"} {

@@ -70,7 +70,7 @@ func (d *LocalData) refuse(r *Record) *Refusal {
 	var losses []string
 	do := "add --accept-discard if you accept that"
 	if len(d.Tables) > 0 {
-		losses = append(losses, "the rows of unlogged tables ("+strings.Join(d.Tables, ", ")+")")
+		losses = append(losses, "the contents of unlogged tables or sequences ("+strings.Join(d.Tables, ", ")+")")
 		do += "; to keep a table's rows, run ALTER TABLE ... SET LOGGED; to accept their loss for good, see " +
 			"--disposable-tables of witnessctl pair set"
 	}
@@ -127,6 +127,8 @@ func (w *Watch) readLocalDataCheck(r *Record) (passed bool, bad *Refusal) {
 	return bad == nil, bad
 }
 
+const tablesEmptied = "any unlogged tables were emptied"
+
 // addDiscarded adds to a switchover's toll what it discards, as the hosts last reported it. l is the mirror's loss.
 // Unlogged tables count even if the last look found them empty, because clients can fill them until the primary stops.
 func (w *Watch) addDiscarded(r *Record, t *Toll, l loss) {
@@ -136,7 +138,7 @@ func (w *Watch) addDiscarded(r *Record, t *Toll, l loss) {
 	var clauses []string
 	foundUnlogged := found.HasUnlogged || len(found.Tables) > 0
 	if foundUnlogged || found.Err != "" || l.doubt.onlyUnlogged {
-		text := "any unlogged tables were emptied"
+		text := tablesEmptied
 		if len(found.Tables) > 0 {
 			text = "unlogged tables were emptied (last seen with rows: " + strings.Join(found.Tables, ", ") + more + ")"
 		}

@@ -110,6 +110,16 @@ func TestNewLookEndsTheOperation(t *testing.T) {
 	}
 }
 
+func TestRestartInPlaceNamesTheAcceptedLoss(t *testing.T) {
+	l := leaderWithLocalData(t, filledTable)
+	l.mustSubmit(pair.RestartRequest{Interrupt: true, AcceptDiscard: true})
+	l.sendReport("a", withLocalData(pair.LocalData{}), func(r *pair.Report) { r.Engine.Run, r.Serving = "2", true })
+	l.wantEnded(true, pair.ReasonNone)
+	if !strings.HasSuffix(l.r.Last.Detail, "any unlogged tables were emptied") {
+		t.Errorf("the outcome is %q", l.r.Last.Detail)
+	}
+}
+
 func TestRollingRestartLooksBeforeItsSwitchover(t *testing.T) {
 	l := leaderWithLocalData(t, pair.LocalData{})
 	l.mustSubmit(pair.RestartRequest{})

@@ -74,7 +74,11 @@ func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 	case p.Epoch != r.Epoch:
 		return proposeEnd(r, w, false, ReasonStaleEpoch, "the epoch has changed")
 	case p.Target == r.Primary && restarted && s.Report.Serving:
-		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch))
+		detail := fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch)
+		if p.AcceptDiscard && s.Report.LocalData != nil {
+			detail += "; " + tablesEmptied
+		}
+		return proposeEnd(r, w, true, ReasonNone, detail)
 	case r.IsReplica(p.Target) && restarted && s.Report.Engine.Following:
 		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("replica %s has restarted and is replicating", p.Target))
 	case p.Target == r.Mirror && restarted && mayTakeOver:

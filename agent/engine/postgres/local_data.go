@@ -53,9 +53,10 @@ func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (fo
 func (e *Engine) adoptOrStartKeepingRows(ctx context.Context, peer engine.Peer) (*postmaster.Run, error) {
 	file, isFirstAttempt := e.inst.StateFile(agentfile.FirstStart), !e.inst.HasGate()
 	running, _ := e.currentRun() // adoptOrStart reports the error.
-	// A failover to a running mirror must not wait for the state directory.
-	isRetry := running == nil && fsutil.Exists(file)
-	if !peer.Mark.IsZero() || (!isFirstAttempt && !isRetry) {
+	// A failover to the agent's running mirror must not wait for the state directory.
+	mayStart := running == nil || !running.Governed()
+	isNew := peer.Mark.IsZero() && mayStart && (isFirstAttempt || fsutil.Exists(file))
+	if !isNew {
 		return e.adoptOrStart(ctx)
 	}
 	if file != "" {
@@ -63,11 +64,15 @@ func (e *Engine) adoptOrStartKeepingRows(ctx context.Context, peer engine.Peer) 
 	}
 	e.isNewPrimary = true
 	defer func() { e.isNewPrimary = false }()
-	r, err := e.adoptOrStart(ctx)
-	if err == nil {
-		_ = safefile.Remove(file) // A state directory that fails must not stop the promotion.
+	return e.adoptOrStart(ctx)
+}
+
+// endFirstStart removes the file of adoptOrStartKeepingRows, whichever attempt wrote it.
+func (e *Engine) endFirstStart(context.Context, *attempt) error {
+	if file := e.inst.StateFile(agentfile.FirstStart); fsutil.Exists(file) {
+		return safefile.Remove(file)
 	}
-	return r, err
+	return nil
 }
 
 // keepUnloggedRows lets a new pair's primary start without the recovery that would empty its unlogged tables. That is

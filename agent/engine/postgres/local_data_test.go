@@ -10,8 +10,10 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/tablelist"
 )
 
@@ -76,14 +78,15 @@ func TestSequenceWithoutARow(t *testing.T) {
 
 func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
 	t.Parallel()
-	for _, state := range []string{"stopped", "needs a restart", "an earlier attempt has failed"} {
+	const interrupted = "an earlier attempt has ended before it stopped the server"
+	for _, state := range []string{"stopped", "needs a restart", "an earlier attempt has failed", interrupted} {
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
 			a, b := newHosts(t)
 			a.startedByHand("max_wal_senders = 1")
 			a.mustExec("create unlogged table cart as select 1 n")
 			check(t, appendText(a.inst.Path("postgresql.conf"), "max_wal_senders = 5\n"))
-			if state != "needs a restart" {
+			if state != "needs a restart" && state != interrupted {
 				a.byHand("stop")
 			}
 			if state == "an earlier attempt has failed" {
@@ -94,6 +97,12 @@ func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
 					t.Fatal("the first attempt has not failed after it installed the restart gate")
 				}
 				check(t, os.WriteFile(config, valid, 0o600))
+			}
+			marker := a.inst.StateFile(agentfile.FirstStart)
+			if state == interrupted {
+				r, err := a.currentRun()
+				check(t, errors.Join(err, os.WriteFile(marker, nil, 0o600)))
+				check(t, a.checkRestartable(timeoutContext(t, eventTimeout), r))
 			}
 			a.becomePrimary(b)
 			if n := a.queryValue("select count(*) from cart"); n != "1" {
@@ -106,6 +115,12 @@ func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
 				t.Errorf("commits are %v, want held", got)
 			}
 			b.becomeMirror(a)
+			eventually(t, "the marker of the first start is gone", func() error {
+				if fsutil.Exists(marker) {
+					return errors.New("it exists")
+				}
+				return nil
+			})
 
 			const timeline = "select substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"
 			first := a.queryValue(timeline)

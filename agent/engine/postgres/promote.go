@@ -56,6 +56,7 @@ func (e *Engine) newPromotePlan() *plan {
 		}),
 		emergency.Deferred("restart_gate", e.repairGate),
 		emergency.Deferred("reserve_space", func(_ context.Context, a *attempt) error { return e.reserveSpare(a.run) }),
+		emergency.Deferred("end_first_start", e.endFirstStart),
 	)
 }
 

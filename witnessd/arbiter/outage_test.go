@@ -37,13 +37,24 @@ func TestOutageWithAnOlderNode(t *testing.T) {
 
 // TestDiscardWithAnOlderNode: a node of 0.5.0 could not decode what a switchover has discarded.
 func TestDiscardWithAnOlderNode(t *testing.T) {
-	for level, isRecorded := range map[uint32]bool{10: false, 11: true} {
+	const tables, slots = "unlogged tables were emptied", "logical slots"
+	for _, test := range []struct {
+		level uint32
+		data  pair.LocalData
+		named string
+		want  func(*pair.Cost) bool
+	}{
+		{10, pair.LocalData{HasUnlogged: true}, tables, func(c *pair.Cost) bool { return c.LossMore && c.Discarded == "" }},
+		{11, pair.LocalData{HasUnlogged: true}, tables, func(c *pair.Cost) bool { return c.LossMore }},
+		{10, pair.LocalData{}, slots, func(c *pair.Cost) bool { return c == nil }}, // it would say "lost nothing"
+		{11, pair.LocalData{}, slots, func(c *pair.Cost) bool { return !c.LossMore }},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, o, a, b := newArmedPair(t)
-			if _, err := c.log.Propose(t.Context(), ledger.EncodeRaise(level)); err != nil {
+			if _, err := c.log.Propose(t.Context(), ledger.EncodeRaise(test.level)); err != nil {
 				t.Fatal(err)
 			}
-			a.pairReport.LocalData = &pair.LocalData{HasUnlogged: true}
+			a.pairReport.LocalData = &test.data
 			reportFor(time.Second, a, b)
 			if err := c.askSales(pair.SwitchoverRequest{}); err != nil {
 				t.Fatal(err)
@@ -56,14 +67,13 @@ func TestDiscardWithAnOlderNode(t *testing.T) {
 			})
 			reportFor(time.Second, a, b)
 			r := c.readPair(o, "sales").Record
-			isNamed := slices.ContainsFunc(c.ledger.Events(ledger.EventFilter{}), func(e ledger.Event) bool {
-				return strings.Contains(e.Fact.Cause, "unlogged tables were emptied")
+			isInEvent := slices.ContainsFunc(c.ledger.Events(ledger.EventFilter{}), func(e ledger.Event) bool {
+				return strings.Contains(e.Fact.Cause, test.named)
 			})
-			if !isNamed && !isRecorded {
-				t.Errorf("at level %d, no event names the tables", level)
-			}
-			if r.Epoch != 2 || !r.Cost.LossMore || (r.Cost.Discarded != "") != isRecorded {
-				t.Errorf("at level %d: epoch %d, cost %+v", level, r.Epoch, r.Cost)
+			isInCost := r.Cost != nil && strings.Contains(r.Cost.Discarded, test.named)
+			if r.Epoch != 2 || !test.want(r.Cost) || (!isInEvent && !isInCost) {
+				t.Errorf("level %d, %+v: epoch %d, cost %+v, named in an event: %t",
+					test.level, test.data, r.Epoch, r.Cost, isInEvent)
 			}
 		})
 	}

@@ -59,9 +59,7 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 			b.Toll = &toll
 		}
 		if b.Toll != nil && !t.Ledger.SupportsDiscard() {
-			toll := *b.Toll
-			toll.Discarded, toll.OnlyUnlogged = "", false
-			b.Toll = &toll
+			b.Toll = omitDiscarded(*b.Toll)
 		}
 		c.Body = b
 	}
@@ -167,4 +165,14 @@ func nameDiscardedInCause(b pair.Promote) pair.Promote {
 		b.Cause += "; " + b.Toll.Discarded
 	}
 	return b
+}
+
+// omitDiscarded returns the Toll that a node of 0.5.0 can decode, or nil if the rest of it would claim that nothing was
+// lost.
+func omitDiscarded(toll pair.Toll) *pair.Toll {
+	if toll.Discarded != "" && !toll.LossMore {
+		return nil
+	}
+	toll.Discarded, toll.OnlyUnlogged = "", false
+	return &toll
 }

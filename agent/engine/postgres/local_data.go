@@ -48,8 +48,8 @@ func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (fo
 }
 
 // adoptOrStartKeepingRows is adoptOrStart, and lets keepUnloggedRows act if this is a new pair's primary. The absence
-// of marks does not prove that, because an accepted loss voids them. The absence of the restart gate does, but an
-// attempt that fails installs the gate, so a file carries the fact to the retry.
+// of marks does not prove that, because an accepted loss voids them. The absence of the restart gate does, but a stop
+// or an attempt that fails installs the gate, so a file carries the fact to the next attempt.
 func (e *Engine) adoptOrStartKeepingRows(ctx context.Context, peer engine.Peer) (*postmaster.Run, error) {
 	file, isFirstAttempt := e.inst.StateFile(agentfile.FirstStart), !e.inst.HasGate()
 	running, _ := e.currentRun() // adoptOrStart reports the error.
@@ -59,15 +59,20 @@ func (e *Engine) adoptOrStartKeepingRows(ctx context.Context, peer engine.Peer) 
 	if !isNew {
 		return e.adoptOrStart(ctx)
 	}
-	if file != "" {
-		_ = safefile.Replace(file, nil, true) // Without it, only a retry loses the rows.
-	}
+	e.markFirstStart()
 	e.isNewPrimary = true
 	defer func() { e.isNewPrimary = false }()
 	return e.adoptOrStart(ctx)
 }
 
-// endFirstStart removes the file of adoptOrStartKeepingRows, whichever attempt wrote it.
+// markFirstStart records that the instance has not been promoted yet. Call it before installing the first restart gate.
+func (e *Engine) markFirstStart() {
+	if file := e.inst.StateFile(agentfile.FirstStart); file != "" {
+		_ = safefile.Replace(file, nil, true) // A state directory that fails must stop neither a promotion nor a stop.
+	}
+}
+
+// endFirstStart removes the file of markFirstStart.
 func (e *Engine) endFirstStart(context.Context, *attempt) error {
 	if file := e.inst.StateFile(agentfile.FirstStart); fsutil.Exists(file) {
 		return safefile.Remove(file)

@@ -79,15 +79,20 @@ func TestSequenceWithoutARow(t *testing.T) {
 func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
 	t.Parallel()
 	const interrupted = "an earlier attempt has ended before it stopped the server"
-	for _, state := range []string{"stopped", "needs a restart", "an earlier attempt has failed", interrupted} {
+	for _, state := range []string{
+		"stopped", "stopped by the agent", "needs a restart", "an earlier attempt has failed", interrupted,
+	} {
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
 			a, b := newHosts(t)
 			a.startedByHand("max_wal_senders = 1")
 			a.mustExec("create unlogged table cart as select 1 n")
 			check(t, appendText(a.inst.Path("postgresql.conf"), "max_wal_senders = 5\n"))
-			if state != "needs a restart" && state != interrupted {
+			switch state {
+			case "stopped", "an earlier attempt has failed":
 				a.byHand("stop")
+			case "stopped by the agent":
+				check(t, a.Stop(timeoutContext(t, eventTimeout)))
 			}
 			if state == "an earlier attempt has failed" {
 				config := a.inst.Path("postgresql.conf")

@@ -175,6 +175,9 @@ func (e *Engine) reapOrphans(ctx context.Context) error {
 // Stop stops the instance, cleanly if possible.
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.runExclusive(ctx, "stop", func(ctx context.Context) error {
+		if fsutil.Exists(e.inst.Path("PG_VERSION")) && !e.inst.HasGate() {
+			e.markFirstStart()
+		}
 		if err := e.gateIfData(); err != nil {
 			if !fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) {
 				return err

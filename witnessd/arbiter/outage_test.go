@@ -39,15 +39,15 @@ func TestOutageWithAnOlderNode(t *testing.T) {
 func TestDiscardWithAnOlderNode(t *testing.T) {
 	const tables, slots = "unlogged tables were emptied", "logical slots"
 	for _, test := range []struct {
-		level uint32
-		data  pair.LocalData
-		named string
-		want  func(*pair.Cost) bool
+		level         uint32
+		data          pair.LocalData
+		named         string
+		isLossUnknown bool
 	}{
-		{10, pair.LocalData{HasUnlogged: true}, tables, func(c *pair.Cost) bool { return c.LossMore && c.Discarded == "" }},
-		{11, pair.LocalData{HasUnlogged: true}, tables, func(c *pair.Cost) bool { return c.LossMore }},
-		{10, pair.LocalData{}, slots, func(c *pair.Cost) bool { return c == nil }}, // it would say "lost nothing"
-		{11, pair.LocalData{}, slots, func(c *pair.Cost) bool { return !c.LossMore }},
+		{10, pair.LocalData{HasUnlogged: true}, tables, true},
+		{11, pair.LocalData{HasUnlogged: true}, tables, true},
+		{10, pair.LocalData{}, slots, true}, // Otherwise it would say "lost nothing".
+		{11, pair.LocalData{}, slots, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, o, a, b := newArmedPair(t)
@@ -70,8 +70,9 @@ func TestDiscardWithAnOlderNode(t *testing.T) {
 			isInEvent := slices.ContainsFunc(c.ledger.Events(ledger.EventFilter{}), func(e ledger.Event) bool {
 				return strings.Contains(e.Fact.Cause, test.named)
 			})
-			isInCost := r.Cost != nil && strings.Contains(r.Cost.Discarded, test.named)
-			if r.Epoch != 2 || !test.want(r.Cost) || (!isInEvent && !isInCost) {
+			isInCost := strings.Contains(r.Cost.Discarded, test.named)
+			isNamed := isInCost == (test.level == 11) && (isInCost || isInEvent)
+			if r.Epoch != 2 || r.Cost.LossMore != test.isLossUnknown || !isNamed {
 				t.Errorf("level %d, %+v: epoch %d, cost %+v, named in an event: %t",
 					test.level, test.data, r.Epoch, r.Cost, isInEvent)
 			}

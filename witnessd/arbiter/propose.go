@@ -40,6 +40,9 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		if !t.Ledger.SupportsOutages() || b.Kind == pair.FactCommitsSaved && !t.Ledger.SupportsMarks() { // likewise
 			b.Toll = nil
 		}
+		if b.Toll != nil && !t.Ledger.SupportsDiscard() {
+			b.Toll = omitDiscarded(*b.Toll)
+		}
 		c.Body = b
 	case pair.Promote:
 		if t.hosts[b.To] != t.reporter { // else the answer to this heartbeat waits for the promotion
@@ -167,12 +170,10 @@ func nameDiscardedInCause(b pair.Promote) pair.Promote {
 	return b
 }
 
-// omitDiscarded returns the Toll that a node of 0.5.0 can decode, or nil if the rest of it would claim that nothing was
-// lost.
+// omitDiscarded returns a Toll that a node of 0.5.0 can decode. Such a node cannot name what was discarded, so the loss
+// becomes unknown.
 func omitDiscarded(toll pair.Toll) *pair.Toll {
-	if toll.Discarded != "" && !toll.LossMore {
-		return nil
-	}
+	toll.LossMore = toll.LossMore || toll.Discarded != ""
 	toll.Discarded, toll.OnlyUnlogged = "", false
 	return &toll
 }

@@ -25,7 +25,7 @@ type Toll struct {
 	Former      HostID
 	FormerEpoch Epoch // the last in which it was the primary
 	Examined    bool  // Former has rejoined, and its data showed no loss
-	// Discarded describes what a switchover has discarded of the old primary's [LocalData], or is empty.
+	// Discarded describes what a handover or a restart has discarded of the primary's [LocalData], or is empty.
 	Discarded string
 	// OnlyUnlogged is set if LossMore is set only because of unlogged tables: the handover has proved the rest.
 	OnlyUnlogged bool

@@ -129,7 +129,7 @@ func (w *Watch) readLocalDataCheck(r *Record) (passed bool, bad *Refusal) {
 
 const tablesEmptied = "any unlogged tables were emptied"
 
-// addDiscarded adds to a switchover's toll what it discards, as the hosts last reported it. l is the mirror's loss.
+// addDiscarded adds to a handover's toll what it discards, as the hosts last reported it. l is the mirror's loss.
 // Unlogged tables count even if the last look found them empty, because clients can fill them until the primary stops.
 func (w *Watch) addDiscarded(r *Record, t *Toll, l loss) {
 	primary := w.lastKnown(*r, r.Primary)
@@ -167,11 +167,15 @@ func (w *Watch) addDiscarded(r *Record, t *Toll, l loss) {
 
 // mayHaveUnreportedData reports whether a primary that can have local data hands over without a new look.
 func mayHaveUnreportedData(r *Record, primary *Report) bool {
-	if primary.LocalData == nil { // The engine has none, or the agent is of 0.5.0 and only warns.
-		return primary.Member.Engine == "postgres"
+	if primary.LocalData == nil {
+		return primary.canHaveLocalData()
 	}
-	return r.Procedure.AcceptDiscard || primary.LocalData.Check == ""
+	return r.Procedure == nil || r.Procedure.AcceptDiscard || primary.LocalData.Check == ""
 }
+
+// canHaveLocalData reports whether the host's engine has unlogged tables and logical slots. An agent of 0.5.0 does not
+// look for them, and only warns.
+func (r *Report) canHaveLocalData() bool { return r.LocalData != nil || r.Member.Engine == "postgres" }
 
 // trackLocalData keeps the primary's last result once it has released its epoch. Its agent drops the result with the
 // order to look, which can be before the promotion records what was discarded.

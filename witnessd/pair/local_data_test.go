@@ -214,6 +214,7 @@ func TestOnlyANewLookProvesThatNothingWasDiscarded(t *testing.T) {
 				r.ShuttingDown, r.AskSwitchover = true, true
 			})
 		}, unreported},
+		"the host hands over without a switchover": {func(*leader) {}, unreported},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := leaderWithLocalData(t, pair.LocalData{})

@@ -67,7 +67,7 @@ func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
 		o.lossAccepted = o.lossAccepted || report.Engine.acceptsLoss()
 	}
 	if report.Serving && (!o.open || o.ended.Kind == "") {
-		*o = outageWatch{run: report.Engine.Run, ended: o.closingNote(r, e.Receipt), waitingSince: o.waitingSince}
+		*o = outageWatch{run: report.Engine.Run, ended: o.closingNote(r, e), waitingSince: o.waitingSince}
 	}
 	return w
 }
@@ -136,13 +136,16 @@ func agentMayBeStarting(r Record, w Watch, e *ReportReceived) bool {
 }
 
 // closingNote returns the note to record once the primary serves again, or the zero Note.
-func (o *outageWatch) closingNote(r Record, now Instant) Note {
+func (o *outageWatch) closingNote(r Record, e *ReportReceived) Note {
 	promoting := r.Procedure != nil && r.Procedure.Step == StepPromote
 	awaitsFirstService := r.Cost != nil && !r.Cost.Served
 	if o.cause == "" || o.expected || promoting || awaitsFirstService {
 		return o.ended
 	}
-	t := &Toll{Outage: now.Sub(o.since), OutageMore: o.more, LossMore: o.lossAccepted}
+	t := &Toll{Outage: e.Receipt.Sub(o.since), OutageMore: o.more, LossMore: o.lossAccepted}
+	if e.Report.canHaveLocalData() && e.Report.Engine.Run != o.run { // It has restarted, or this leader cannot tell.
+		t.Discarded = "a restart empties any unlogged tables"
+	}
 	cause := fmt.Sprintf("%s serves again, without a failover: %s; %s", r.Primary, t.outageText(), o.cause)
 	if o.lossAccepted {
 		cause += "; an operator accepted the loss of any commits that it lacks"

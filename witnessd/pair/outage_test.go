@@ -171,6 +171,19 @@ func TestLongOutage(t *testing.T) {
 	}
 }
 
+func TestLongOutageDoesNotHideEmptiedTables(t *testing.T) {
+	l := formedLeader(t)
+	l.reportRun("1", true)
+	l.advanceTime(6*time.Minute, func(h pair.HostID) {
+		l.sendReport(h, func(r *pair.Report) { r.Promise, r.HearsPartner, r.Engine.Following = 0, false, false })
+	})
+	l.sendReport("a", withLocalData(pair.LocalData{}), func(r *pair.Report) { r.Engine.Run, r.Serving = "2", true })
+	const want = "lost no logged commit; a restart empties any unlogged tables"
+	if got := l.factsOf(pair.FactTargetMissed); len(got) != 1 || !strings.Contains(got[0], want) {
+		t.Errorf("events: %v", l.facts)
+	}
+}
+
 // TestBreakGlassLeavesNoCost checks that neither an earlier outage nor the switch to the recorded epoch counts as
 // the cost of a break glass, which is not measured.
 func TestBreakGlassLeavesNoCost(t *testing.T) {

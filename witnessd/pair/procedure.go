@@ -353,7 +353,8 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 		b.Cause += passedOverText(r, &w, r.Mirror, now)
 	}
 	l := w.lossIfPromoted(&r, r.Mirror, now)
-	if r.Procedure != nil && r.Procedure.Kind == KindSwitchover {
+	isSwitchover := r.Procedure != nil && r.Procedure.Kind == KindSwitchover
+	if isSwitchover || l.proof == provedByHandover {
 		w.addDiscarded(&r, b.Toll, l)
 	}
 	if !b.Toll.OnlyUnlogged {

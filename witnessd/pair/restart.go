@@ -75,7 +75,7 @@ func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 		return proposeEnd(r, w, false, ReasonStaleEpoch, "the epoch has changed")
 	case p.Target == r.Primary && restarted && s.Report.Serving:
 		detail := fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch)
-		if p.AcceptDiscard && s.Report.LocalData != nil {
+		if p.AcceptDiscard && s.Report.canHaveLocalData() {
 			detail += "; " + tablesEmptied
 		}
 		return proposeEnd(r, w, true, ReasonNone, detail)

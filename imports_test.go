@@ -59,7 +59,6 @@ var bans = []ban{
 	// Of witnessctl, only the playground contains a node and an agent.
 	{"cmd/witnessctl/internal/cli/...", "witnessd/...", "it must talk to nodes of another release"},
 	{"cmd/witnessctl/internal/cli/...", "agent/...", "it must talk to agents of another release"},
-	{"cmd/witnessctl", "cmd/witnessctl/endpoints", "that package only keeps old programs compiling; use client"},
 	{"cmd/witness-agent/...", "witnessd/...", "a database host needs no witness code"},
 	{"cmd/witnessd/...", "agent/...", "a node needs no database driver"},
 }

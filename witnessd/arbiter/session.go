@@ -341,3 +341,6 @@ func (t *Term) forgetIdleHosts(now pair.Instant) {
 		}
 	}
 }
+
+// Slower returns by how many percent agents of earlier releases lengthen their report interval.
+func Slower(hosts int) int { return min(max(0, hosts-1000)/10, 1000) }

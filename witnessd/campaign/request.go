@@ -115,3 +115,11 @@ func (s Step) withRefusal(state State, bad *pair.Refusal) Step {
 	s.Detail = strings.ToValidUTF8(bad.Detail[:min(len(bad.Detail), maxReasonBytes)], "")
 	return s
 }
+
+func admitUnlessDrained(c Campaign, p Pair, request pair.AdminRequest) *pair.Refusal {
+	if !p.Drained || request != c.adminRequest() {
+		return nil
+	}
+	mirror := string(p.Record.Mirror)
+	return &pair.Refusal{Reason: ReasonDrained, Detail: mirror + " is drained", Do: "witnessctl host undrain " + mirror}
+}

@@ -251,3 +251,10 @@ func (Propose) isAction()  {}
 func (Reply) isAction()    {}
 func (Nudge) isAction()    {}
 func (RunFence) isAction() {}
+
+// Pulse holds the fields of a report that change with every heartbeat.
+type Pulse struct {
+	Promise  time.Duration
+	Position uint64
+	Shown    any
+}

@@ -61,13 +61,12 @@ linters:
               desc: use errors and fmt.Errorf with %w
         pure:
           list-mode: strict
-          files: ["${config-path}/witnessd/pair/*.go", "${config-path}/agent/hold/*.go", "!$test"]
+          files: ["${config-path}/witnessd/pair/*.go", "${config-path}/agent/lease/*.go", "!$test"]
           allow: [cmp$, errors$, fmt$, iter$, maps$, math$, slices$, strconv$, strings$, time$, unicode$, unicode/utf8$,
-            hash/crc32$, net/netip$, github.com/witnessd/witnessd/internal/window$,
-            github.com/witnessd/witnessd/internal/reporting$, github.com/witnessd/witnessd/internal/task$,
-            github.com/witnessd/witnessd/internal/timing$, github.com/witnessd/witnessd/internal/lineage$,
-            github.com/witnessd/witnessd/internal/advice$, github.com/witnessd/witnessd/internal/durability$,
-            github.com/witnessd/witnessd/internal/hosthealth$]
+            hash/crc32$, net/netip$, github.com/witnessd/witnessd/internal/protocol$,
+            github.com/witnessd/witnessd/internal/protocol/hosthealth$,
+            github.com/witnessd/witnessd/internal/protocol/lineage$,
+            github.com/witnessd/witnessd/internal/protocol/timing$]
         witness:
           files: ["${config-path}/witnessd/**/*.go", "${config-path}/raftstore/*.go", "!$test"]
           deny:
@@ -87,7 +86,7 @@ linters:
               desc: an engine talks only to its database
             - pkg: github.com/witnessd/witnessd/proto/gen
               desc: an engine talks only to its database
-            - pkg: github.com/witnessd/witnessd/proto/identity
+            - pkg: github.com/witnessd/witnessd/internal/identity
               desc: an engine talks only to its database
         raft:
           files: ["!${config-path}/raftstore/*.go"]
@@ -104,7 +103,7 @@ linters:
         - pattern: ^context\.(Background|TODO)$
           msg: only main and tests start a context; take one, so that stopping reaches everything
         - pattern: ^time\.(Now|Since|Until)$
-          msg: it stops while the machine is suspended (R1); use internal/clock
+          msg: it stops while the machine is suspended (R1); use internal/sys/clock
         - pattern: ^fmt\.Print(f|ln)?$
           msg: write to the io.Writer that main hands over, or log
         - pattern: ^print(ln)?$
@@ -167,12 +166,10 @@ linters:
       # The table of planted bugs quotes the code.
       - path: ^test/tools/mutants/table_
         linters: [lll, funlen]
-      - path: (^|/)[a-z]+test/
-        linters: [forbidigo, gochecknoglobals]
       # The catalog of warnings and their classification are constant after initialization.
-      - path: ^(agent/internal/warning|internal/durability)/
+      - path: ^(agent/warning/|internal/protocol/durability)
         linters: [gochecknoglobals]
-      - path: ^internal/clock/
+      - path: ^internal/sys/clock/
         linters: [forbidigo]
         text: time\.
       # A test may be longer than other functions, and its tables are variables.

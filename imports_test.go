@@ -1,5 +1,5 @@
 // Package witnessd_test checks the structure of the module: forbidden dependencies, the purity of the packages that
-// decide, and the layout of the tree. Directories named internal enforce the rest.
+// decide, and the layout of the tree.
 package witnessd_test
 
 import (
@@ -21,15 +21,14 @@ const (
 
 // pure lists the packages that only decide. They may import each other and pureStd, and nothing else.
 var pure = []string{
-	"witnessd/pair", "witnessd/campaign", "witnessd/internal/cluster", "agent/hold", "internal/reporting",
-	"internal/lineage", "agent/internal/qnet", "internal/task", "internal/timing", "internal/vote", "witnessd/workqueue",
-	"witnessd/internal/fleet", "internal/window", "internal/clientconfig", "internal/advice",
-	"internal/durability", "internal/hosthealth",
+	"witnessd/pair", "witnessd/campaign", "witnessd/admission", "witnessd/cluster", "agent/lease", "agent/quorum/qnet",
+	"internal/protocol", "internal/protocol/hosthealth", "internal/protocol/lineage", "internal/protocol/timing",
+	"internal/corosync/vote", "internal/view/clientconfig",
 }
 
 var pureStd = []string{
 	"cmp", "errors", "fmt", "iter", "maps", "math", "slices", "strconv", "strings", "time", "unicode", "unicode/utf8",
-	"hash/crc32", "net/netip",
+	"crypto/sha256", "encoding/binary", "hash/crc32", "net/netip",
 }
 
 // A ban forbids a dependency, direct or not. "dir/..." matches dir and everything below it. Test support is exempt.
@@ -40,16 +39,17 @@ var bans = []ban{
 	{"internal/...", "witnessd/...", "imports run one way: move the package to its owner"},
 	{"internal/...", "raftstore/...", "imports run one way: move the package to its owner"},
 	{"internal/...", "cmd/...", "imports run one way: move the package to its owner"},
-	{"proto/...", "cmd/...", "imports run one way: move the package to its owner"},
+	{"agent/...", "cmd/...", "imports run one way: move the package to its owner"},
+	{"witnessd/...", "cmd/...", "imports run one way: move the package to its owner"},
 	{"witnessd/...", "agent/...", "shared code would hide that an agent of another release cannot talk to this witness"},
 	{"agent/...", "witnessd/...", "shared code would hide that a witness of another release cannot talk to this agent"},
 	{"agent/...", raft, "hosts take no part in consensus"},
 	{"raftstore", "witnessd/...", "the replicated log must be testable without pairs"},
 	{"witnessd/pair", "proto/gen/...", "the rules must not change with a message format"},
 	{"witnessd/ledger", grpc, "restore and tests read the log without a network"},
-	{"witnessd/ledger", "internal/clock", "every node must reach the same state from the same log"},
-	{"witnessd/arbiter", grpc, "a decision must not depend on the transport"},
-	{"witnessd/arbiter", raft, "raftstore handles the library's pitfalls in one place"},
+	{"witnessd/ledger", "internal/sys/clock", "every node must reach the same state from the same log"},
+	{"witnessd/leader", grpc, "a decision must not depend on the transport"},
+	{"witnessd/leader", raft, "raftstore handles the library's pitfalls in one place"},
 	{"witnessd/rpc/...", raft, "raftstore handles the library's pitfalls in one place"},
 	{"agent/engine/...", grpc, "an engine talks only to its database"},
 	{"agent/engine/...", protobuf, "an engine talks only to its database"},
@@ -57,8 +57,8 @@ var bans = []ban{
 	{"client", "witnessd/...", "other programs import the client"},
 	{"client", "agent/...", "other programs import the client"},
 	// Of witnessctl, only the playground contains a node and an agent.
-	{"cmd/witnessctl/internal/cli/...", "witnessd/...", "it must talk to nodes of another release"},
-	{"cmd/witnessctl/internal/cli/...", "agent/...", "it must talk to agents of another release"},
+	{"cmd/witnessctl/cli", "witnessd/...", "it must talk to nodes of another release"},
+	{"cmd/witnessctl/cli", "agent/...", "it must talk to agents of another release"},
 	{"cmd/witness-agent/...", "witnessd/...", "a database host needs no witness code"},
 	{"cmd/witnessd/...", "agent/...", "a node needs no database driver"},
 }
@@ -68,20 +68,77 @@ var agentParts = []string{"fencing", "routing", "health", "operations", "upkeep"
 
 func listPartBans() (list []ban) {
 	for _, from := range agentParts {
-		list = append(list, ban{"agent/internal/" + from, "agent", "the loop passes a value in, and gets events back"})
+		list = append(list, ban{"agent/" + from, "agent", "the loop passes a value in, and gets events back"})
 		for _, on := range agentParts {
 			if on != from {
-				list = append(list, ban{"agent/internal/" + from, "agent/internal/" + on, "connect them in agent/instance.go"})
+				list = append(list, ban{"agent/" + from, "agent/" + on, "connect them in agent/instance.go"})
 			}
 		}
 	}
 	return list
 }
 
+// A border names the only packages that may import a package directly.
+type border struct {
+	around string
+	from   []string
+	why    string
+}
+
+var borders = []border{
+	engineBorder("postgres/...", "agent/routing/pooler", "cmd/witness-agent/agentcmd"),
+	engineBorder("mariadb/..."),
+	engineBorder("sqlserver/...", "cmd/witness-agent/agentcmd", "cmd/witness-agent/setup"),
+	engineBorder("demo/...", "cmd/demodb", "cmd/witnessctl/playground"),
+	{"agent/link/transport", []string{"agent/link/..."}, "use package link"},
+	{"witnessd/rpc/admin", []string{"witnessd/rpc"}, "every call must pass the server's check of rights"},
+	{"witnessd/rpc/agents", []string{"witnessd/rpc"}, "every call must pass the server's check of rights"},
+	{"witnessd/rpc/backend", []string{"witnessd/rpc/..."}, "use package rpc"},
+	{"witnessd/rpc/convert", []string{"witnessd/rpc/..."}, "only the gRPC server converts"},
+}
+
+// engineBorder admits the engine itself, the registry, the configuration, and the given users of its own tools.
+func engineBorder(engine string, others ...string) border {
+	around := "agent/engine/" + engine
+	return border{
+		around, append(others, around, "agent/engine/registry", "agent/config"),
+		"only the registry knows engines by name: ask for a capability",
+	}
+}
+
+// findCrossings returns every import that crosses a border, in a stable order.
+func findCrossings(borders []border, g graph) []string {
+	var found []string
+	packages := slices.Sorted(maps.Keys(g))
+	for _, b := range borders {
+		isInside := func(pkg string) bool { return isOurs(pkg) && matches(b.around, pkg) }
+		if !slices.ContainsFunc(packages, isInside) {
+			found = append(found, b.around+": no such package: correct the rule that names it")
+		}
+		for _, pkg := range packages {
+			isAdmitted := slices.ContainsFunc(b.from, func(from string) bool { return matches(from, pkg) })
+			if i := slices.IndexFunc(g[pkg], isInside); i >= 0 && !isAdmitted && !isTestSupport(pkg) {
+				found = append(found, fmt.Sprintf("%s must not import %s: %s", pkg, g[pkg][i], b.why))
+			}
+		}
+	}
+	return found
+}
+
+func TestCrossings(t *testing.T) {
+	borders := []border{{"store/...", []string{"server"}, "ask the server"}}
+	expectViolation(t, findCrossings(borders, graph{"./store": nil, "./server": {"./store"}}), "")
+	expectViolation(t, findCrossings(borders, graph{"./store": nil, "./test/lab": {"./store"}}), "")
+	expectViolation(t, findCrossings(borders, graph{"./store/a": nil, "./cli": {"./store/a"}}), "./cli must not import")
+	expectViolation(t, findCrossings(borders, graph{"./server": nil}), "no such package")
+}
+
 func TestImports(t *testing.T) {
 	for _, goos := range []string{"linux", "windows"} {
 		t.Run(goos, func(t *testing.T) {
-			for _, v := range findViolations(pure, slices.Concat(bans, listPartBans()), listImports(t, goos)) {
+			g := listImports(t, goos)
+			found := findViolations(pure, slices.Concat(bans, listPartBans()), g)
+			for _, v := range append(found, findCrossings(borders, g)...) {
 				t.Error(v)
 			}
 		})
@@ -112,8 +169,8 @@ func listImports(t *testing.T, goos string) graph {
 
 func isOurs(pkg string) bool { return strings.HasPrefix(pkg, "./") }
 
-// isTestSupport reports whether pkg is in test/ or in a directory such as raftstoretest.
-func isTestSupport(pkg string) bool { return isOurs(pkg) && strings.Contains(pkg+"/", "test/") }
+// isTestSupport reports whether pkg is in test/.
+func isTestSupport(pkg string) bool { return strings.HasPrefix(pkg, "./test/") }
 
 func matches(pattern, pkg string) bool {
 	pkg = strings.TrimPrefix(pkg, "./")
@@ -196,10 +253,9 @@ func TestViolations(t *testing.T) {
 		{"impure library", graph{"./pure": {"example.com/x"}}, "must not import example.com/x"},
 		{"ours, named like a standard package", graph{"./pure": {"./time"}}, "must not import ./time"},
 		{"library of a similar name", graph{"./server": {"example.com/netx"}}, ""},
-		{"test package", graph{"./server": {"./store/storetest"}}, "only tests may"},
+		{"test package", graph{"./server": {"./test/fake/store"}}, "only tests may"},
 		{"testing", graph{"./server": {"testing/synctest"}}, "only tests may"},
-		{"test packages are exempt", graph{"./server/servertest": {"testing", "example.com/net"}}, ""},
-		{"suites are exempt", graph{"./test/demo": {"./store/storetest"}}, ""},
+		{"suites are exempt", graph{"./test/demo": {"./test/fake/store", "testing"}}, ""},
 		{
 			"indirect dependency",
 			graph{"./server/a": {"./store"}, "./store": {"example.com/raft"}, "example.com/raft": {"example.com/net"}},

@@ -44,6 +44,9 @@ func findMisplaced(tree fs.FS) []string {
 			if slices.Contains(vagueNames, d.Name()) {
 				found = append(found, file+": the name says nothing: name it after its subject")
 			}
+			if d.Name() == "internal" && file != "internal" {
+				found = append(found, file+": there is one internal/, at the top; imports_test.go holds the borders")
+			}
 			return nil
 		}
 		inGenerated := strings.HasPrefix(file, generated+"/")
@@ -120,6 +123,7 @@ func TestMisplaced(t *testing.T) {
 		{"build tag is no comment", "pair/doc.go", "//go:build linux\n\npackage pair", "no package comment"},
 		{"directory of nothing", "pair/util/doc.go", "// Package clean is.\npackage clean", "pair/util: the name"},
 		{"package of nothing", "pair/doc.go", "// Package types is.\npackage types", "pair/doc.go: the package's name"},
+		{"nested internal", "pair/internal/x/doc.go", "// Package x is.\npackage x", "pair/internal: there is one"},
 		{"generated", "proto/gen/v1/x.pb.go", byTool, ""},
 		{"by hand in gen", "proto/gen/v1/x.go", "package v1", "proto/gen/v1/x.go: written by hand"},
 		{"by hand in gen, disguised", "proto/gen/v1/x.pb.go", "package v1", "written by hand"},

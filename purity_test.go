@@ -17,7 +17,7 @@ import (
 
 // deterministic lists the packages that must return the same output for the same input, on every node and in every
 // replay. They may use the types of package time, but never read a clock.
-var deterministic = append([]string{"witnessd/ledger", "cmd/witnessctl/internal/manifest"}, pure...)
+var deterministic = append([]string{"witnessd/ledger", "cmd/witnessctl/manifest"}, pure...)
 
 // TestDeterministic reads the source of the packages that must not depend on anything but their arguments.
 func TestDeterministic(t *testing.T) {

@@ -17,33 +17,32 @@ import (
 
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/fencing"
 	"github.com/witnessd/witnessd/agent/hook"
-	"github.com/witnessd/witnessd/agent/internal/fencing"
-	"github.com/witnessd/witnessd/agent/internal/httpapi"
-	"github.com/witnessd/witnessd/agent/internal/operations"
-	"github.com/witnessd/witnessd/agent/internal/quorum"
-	"github.com/witnessd/witnessd/agent/internal/systemd"
-	"github.com/witnessd/witnessd/agent/internal/tickle"
-	"github.com/witnessd/witnessd/agent/internal/upkeep"
+	"github.com/witnessd/witnessd/agent/httpapi"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/link/partner"
+	"github.com/witnessd/witnessd/agent/operations"
+	"github.com/witnessd/witnessd/agent/quorum"
+	"github.com/witnessd/witnessd/agent/routing/vip"
 	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/agent/upkeep"
 	"github.com/witnessd/witnessd/agent/watchdog"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/resolver"
-	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/internal/timing"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
+	"github.com/witnessd/witnessd/internal/sys/systemd"
 )
 
 // Options holds the dependencies that whole-system tests replace. The zero value is for production.
 type Options struct {
-	Clock   func() hold.Instant // the host's boot-time clock
+	Clock   func() lease.Instant // the host's boot-time clock
 	Dial    func(ctx context.Context, address string) (net.Conn, error)
 	Listen  func(address string) (net.Listener, error)
 	Engines map[string]engine.Engine // by instance name; overrides the configured engines
@@ -56,7 +55,7 @@ type Options struct {
 	Version  string
 	Logger   *slog.Logger
 	// StartGuard provides the watchdog process. If it is nil, there is none.
-	StartGuard deadman.StartFunc
+	StartGuard watchdog.StartFunc
 	// Control makes the agent listen for [BreakGlass].
 	Control bool
 }
@@ -65,13 +64,13 @@ type Options struct {
 type Agent struct {
 	config      config.Config
 	opts        Options
-	clock       func() hold.Instant
+	clock       func() lease.Instant
 	log         *slog.Logger
 	store       state.Store
 	id          string // permanent ID of the state directory
 	start       string // identifies this agent process
 	incarnation string // identifies this boot of this machine
-	started     hold.Instant
+	started     lease.Instant
 	isCopy      bool     // see markCopy; owned by the loop
 	place       []string // the host's topology labels
 	prefetches  bool     // reviewNames has a resolver that knows the hosts' names
@@ -96,9 +95,9 @@ type Agent struct {
 	clusterChanged chan struct{}                 // its report has changed
 
 	// Owned by the loop.
-	shutdownBy     hold.Instant              // deadline of the host's shutdown; 0 if none has begun
-	stalls         timing.Peak[hold.Instant] // how long an iteration was late or blocked
-	nextNameReview hold.Instant
+	shutdownBy     lease.Instant              // deadline of the host's shutdown; 0 if none has begun
+	stalls         timing.Peak[lease.Instant] // how long an iteration was late or blocked
+	nextNameReview lease.Instant
 
 	heartbeat heartbeatState // owned by the loop
 	peers     map[string]*partnerRequests
@@ -119,7 +118,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 		reg: prometheus.NewRegistry(), clusterChanged: make(chan struct{}, 1),
 	}
 	if a.clock == nil {
-		a.clock = clock.Boot[hold.Instant]
+		a.clock = clock.Boot[lease.Instant]
 	}
 	if a.log == nil {
 		a.log = slog.New(slog.DiscardHandler)
@@ -136,7 +135,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 	}
 	a.reg.MustRegister(a.cert.Gauges()...)
 	for _, dir := range []string{c.StateDir, c.RunDir} {
-		if err := safefile.MkdirAll(dir); err != nil {
+		if err := filesys.MkdirAll(dir); err != nil {
 			return nil, fmt.Errorf("create directory %s: %w", dir, err)
 		}
 	}
@@ -155,11 +154,11 @@ func New(c config.Config, opts Options) (*Agent, error) {
 }
 
 // newAlarm returns a timer on the agent's clock. A test clock has no kernel timer, so it is polled.
-func (a *Agent) newAlarm() clock.Alarm[hold.Instant] {
+func (a *Agent) newAlarm() clock.Alarm[lease.Instant] {
 	if a.opts.Clock != nil {
 		return clock.Polling(a.clock)
 	}
-	return clock.NewAlarm[hold.Instant]()
+	return clock.NewAlarm[lease.Instant]()
 }
 
 // Run runs the agent until ctx is canceled, and then returns nil. Databases keep running, so that the next agent
@@ -307,7 +306,7 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 	})
 	a.cert.Nodes, a.cert.Dial = a.witness.Endpoints, a.opts.Dial
 	var compared []*upkeep.Instance
-	var clients []tickle.ClientTracker
+	var clients []vip.ClientTracker
 	for _, i := range a.instances {
 		compared = append(compared, i.upkeep)
 		if tracker := i.routes.ClientTracker(); tracker != nil {
@@ -317,7 +316,7 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 	compare := upkeep.NewComparer(a.config.Host, compared)
 	a.partners = partner.NewPartners(partner.Options{
 		Host: a.config.Host, Start: a.start, Dial: a.opts.Dial, Logger: a.log, Identity: a.cert.Identity,
-		OnAnswer: func(partner string, seq uint64, says []hold.PartnerMessage) {
+		OnAnswer: func(partner string, seq uint64, says []lease.PartnerMessage) {
 			a.post(partnerAnswer{partner: partner, seq: seq, says: says})
 		},
 		OnHighest: func(partner string, sequence uint64) { a.post(partnerHighest{partner, sequence}) },

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
 )
 
@@ -56,8 +56,8 @@ func (a *Agent) handleAnswer(ctx context.Context, answer link.Answer) error {
 }
 
 // handlePairAnswer finds the pair's instance, joining the pair if it is new, and passes p.Says, a
-// [hold.WitnessResponse], to hold.Step. sent is when the heartbeat was sent (rule R1).
-func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent hold.Instant) error {
+// [lease.WitnessResponse], to lease.Step. sent is when the heartbeat was sent (rule R1).
+func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent lease.Instant) error {
 	i := a.byPair(p.Pair)
 	if i != nil && !p.Mute && i.name != p.Instance {
 		// Another instance on this host has replaced the mirror. It must not inherit the old instance's state.
@@ -77,7 +77,7 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 			i.others = append(i.others, p.Pair)
 			return nil
 		case p.Mute || a.isCopy:
-			if (hold.Contested{Sent: sent, IncumbentAge: p.IncumbentAge}).ProvesCopy(a.started) {
+			if (lease.Contested{Sent: sent, IncumbentAge: p.IncumbentAge}).ProvesCopy(a.started) {
 				a.markCopy(ctx)
 			}
 			return nil
@@ -88,8 +88,8 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 	if i.operations.IsSilent(a.clock()) {
 		return nil // a drill simulates a lost host, which receives nothing either
 	}
-	if p.Mute && p.Says.Refused == hold.RefusedDuplicate {
-		return a.step(ctx, i, hold.Contested{Sent: sent, IncumbentAge: p.IncumbentAge})
+	if p.Mute && p.Says.Refused == lease.RefusedDuplicate {
+		return a.step(ctx, i, lease.Contested{Sent: sent, IncumbentAge: p.IncumbentAge})
 	}
 	i.operations.ConfirmResults(p.HooksRecorded)
 	if p.Mute || i.state.File.Duplicate {
@@ -103,7 +103,7 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 	says := p.Says
 	says.Sent = sent
 	if file, ok := i.state.NextRevision(says, a.clock()); ok && !i.saveRevision(file, &says) {
-		return a.step(ctx, i, hold.WitnessLease{
+		return a.step(ctx, i, lease.WitnessLease{
 			Sent: sent, Epoch: says.Epoch, Lease: says.Lease, Challenge: says.Challenge,
 			Right: says.Right, Ask: says.Ask, AskEpoch: says.AskEpoch,
 		})
@@ -113,8 +113,8 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 
 // saveRevision reports whether a response may be handled. A failed save then ends the agent and fences the database, so
 // that the mirror takes over. If the record rules that out, the save is retried instead, and reads continue.
-func (i *instance) saveRevision(file hold.File, says *hold.WitnessResponse) bool {
-	irreplaceable := says.Primary == i.state.Self && says.Right == hold.RightSole && says.Ask == hold.OrderNone
+func (i *instance) saveRevision(file lease.File, says *lease.WitnessResponse) bool {
+	irreplaceable := says.Primary == i.state.Self && says.Right == lease.RightSole && says.Ask == lease.OrderNone
 	return i.writer.saveAhead(file) && (!irreplaceable || !i.writer.dropFailure())
 }
 
@@ -125,7 +125,7 @@ func (a *Agent) forgetPair(ctx context.Context, pair string, superseded bool) er
 		return nil
 	}
 	left := i.state.File
-	if err := a.step(ctx, i, hold.Forget{Superseded: superseded, Unmanaged: i.unmanaged.wanted}); err != nil {
+	if err := a.step(ctx, i, lease.Forget{Superseded: superseded, Unmanaged: i.unmanaged.wanted}); err != nil {
 		return err
 	}
 	i.upkeep.LeavePair(ctx, left, a.clock())
@@ -141,7 +141,7 @@ func (a *Agent) forgetPair(ctx context.Context, pair string, superseded bool) er
 	}
 	i.setManaged(false)
 	i.routes.LeavePair()
-	i.fences.SetFile(hold.File{})
+	i.fences.SetFile(lease.File{})
 	i.upkeep.SetSettings("", nil)
 	a.heartbeat.sendPartners = true // the former partner may no longer connect
 	// The database is unmanaged now, so the expiry of its last lease must not fence it.
@@ -222,7 +222,7 @@ func (a *Agent) handlePartnerAnswer(ctx context.Context, e partnerAnswer) error 
 	p.roundTrips.recordAnswer(sent, a.clock())
 	for _, says := range e.says {
 		if i := a.byPair(says.Pair); i != nil && !i.operations.IsSilent(a.clock()) {
-			if err := a.step(ctx, i, hold.PartnerResponse{Sent: sent, Host: e.partner, Says: says}); err != nil {
+			if err := a.step(ctx, i, lease.PartnerResponse{Sent: sent, Host: e.partner, Says: says}); err != nil {
 				return err
 			}
 			now := a.clock()
@@ -251,8 +251,8 @@ func (a *Agent) handleNotPartner(ctx context.Context, partner string) error {
 		if !i.managed || i.state.File.Peer.Host != partner {
 			continue
 		}
-		says := hold.PartnerMessage{Pair: i.state.File.Pair, Refused: link.ReasonNotPartner}
-		if err := a.step(ctx, i, hold.PartnerResponse{Host: partner, Says: says}); err != nil {
+		says := lease.PartnerMessage{Pair: i.state.File.Pair, Refused: link.ReasonNotPartner}
+		if err := a.step(ctx, i, lease.PartnerResponse{Host: partner, Says: says}); err != nil {
 			return err
 		}
 	}
@@ -264,14 +264,14 @@ func (a *Agent) handlePartnerRequest(ctx context.Context, e partnerRequest) erro
 	if p := a.peers[e.from]; p != nil {
 		p.contact.Called = a.clock()
 	}
-	var answers []hold.PartnerMessage
+	var answers []lease.PartnerMessage
 	for _, says := range e.says {
 		i := a.byPair(says.Pair)
 		if i == nil || i.operations.IsSilent(a.clock()) {
 			continue
 		}
-		a.heartbeat.reply = hold.PartnerMessage{}
-		if err := a.step(ctx, i, hold.PartnerRequest{Host: e.from, Says: says}); err != nil {
+		a.heartbeat.reply = lease.PartnerMessage{}
+		if err := a.step(ctx, i, lease.PartnerRequest{Host: e.from, Says: says}); err != nil {
 			return err
 		}
 		i.routes.RecordMessage(&i.state, e.from, says, a.clock())

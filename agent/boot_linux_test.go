@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestUnknownBootIsLogged starts an agent in a PID namespace that has no /proc of its own.

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/hoststatus"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // Break glass (rule R18) reaches the running agent through a socket in run_dir. Only the agent's user and root
@@ -51,7 +51,7 @@ func BreakGlass(ctx context.Context, runDir string, req BreakGlassRequest) (Brea
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	var status BreakGlassStatus
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", hoststatus.Socket(runDir))
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", agentfile.StatusSocket(runDir))
 	if err != nil {
 		return status, fmt.Errorf("reach this host's agent: %w; start the agent, and run this command as root", err)
 	}
@@ -76,7 +76,7 @@ type controlServer struct {
 
 // serveControl listens on the socket. The agent's other work does not depend on it, so a failure is only logged.
 func (s controlServer) serveControl(ctx context.Context) {
-	path := hoststatus.Socket(s.runDir)
+	path := agentfile.StatusSocket(s.runDir)
 	_ = os.Remove(path) // left by an agent that was killed; the lock on the state directory rules out a live one
 	listener, err := new(net.ListenConfig).Listen(ctx, "unix", path)
 	if err == nil {
@@ -109,13 +109,13 @@ func (s controlServer) answerControl(ctx context.Context, conn net.Conn) {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	var req struct {
 		BreakGlassRequest
-		hoststatus.Request
+		agentfile.StatusRequest
 	}
 	if json.NewDecoder(io.LimitReader(conn, maxControlRequest)).Decode(&req) != nil {
 		return
 	}
 	if req.Status {
-		reply := make(chan hoststatus.Report, 1)
+		reply := make(chan agentfile.StatusReport, 1)
 		s.post(statusEvent{reply})
 		forwardReply(ctx, conn, reply)
 		return
@@ -152,7 +152,7 @@ func (a *Agent) breakGlass(ctx context.Context, e breakGlassEvent) error {
 		refusal = checkConfirmation(e.PartnerOff, hosts)
 	}
 	if refusal == "" && e.PartnerOff != "" {
-		if err := a.step(ctx, i, hold.Override{}); err != nil {
+		if err := a.step(ctx, i, lease.Override{}); err != nil {
 			return err
 		}
 	}
@@ -162,7 +162,7 @@ func (a *Agent) breakGlass(ctx context.Context, e breakGlassEvent) error {
 		Instance: i.name, Pair: st.Name, Partner: hosts[0], Spares: strings.Join(hosts[1:], ","),
 		Primary: st.Primary, Refusal: refusal,
 		Broken: host.BreakGlassActive, MayWrite: host.MayWrite,
-		Writable: host.Writable && healthy && st.Op == hold.OpNone && !i.state.OverridePending(),
+		Writable: host.Writable && healthy && st.Op == lease.OpNone && !i.state.OverridePending(),
 		Problem:  cmp.Or(host.Error, i.health.LastError()),
 	}
 	return nil

@@ -6,15 +6,15 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/health"
-	"github.com/witnessd/witnessd/agent/internal/httpapi"
-	"github.com/witnessd/witnessd/agent/internal/quorum"
-	"github.com/witnessd/witnessd/agent/internal/systemd"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/health"
+	"github.com/witnessd/witnessd/agent/httpapi"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/quorum"
 	"github.com/witnessd/witnessd/internal/corosync"
-	"github.com/witnessd/witnessd/internal/reporting"
-	"github.com/witnessd/witnessd/internal/vote"
+	"github.com/witnessd/witnessd/internal/corosync/vote"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/systemd"
 )
 
 // openCluster starts to serve corosync-qdevice, if the host is a cluster node.
@@ -46,7 +46,7 @@ func (a *Agent) openCluster(ctx context.Context, store *systemd.Store) error {
 }
 
 // listHostWarnings returns what a host otherwise reports with each of its instances.
-func (a *Agent) listHostWarnings() []hold.Warning { return health.ProcessWarnings(a.cert, a.log) }
+func (a *Agent) listHostWarnings() []lease.Warning { return health.ProcessWarnings(a.cert, a.log) }
 
 func (a *Agent) closeCluster(ctx context.Context) {
 	server := a.cluster.Load()
@@ -79,13 +79,13 @@ func (a *Agent) CheckRestart() error {
 
 // addClusterCadence adds the cluster node's needs to those of the databases. Its vote is always a lease, so it ignores
 // the leader's interval and does not back off.
-func (a *Agent) addClusterCadence(databases reporting.Cadence) reporting.Cadence {
+func (a *Agent) addClusterCadence(databases timing.Cadence) timing.Cadence {
 	server := a.cluster.Load()
 	if server == nil {
 		return databases
 	}
 	interval := server.ReportInterval()
-	cluster := reporting.Policy{Heartbeat: interval, Lease: interval}.Cadence(0, true)
+	cluster := timing.ReportPolicy{Heartbeat: interval, Lease: interval}.Cadence(0, true)
 	if a.config.ClusterOnly() {
 		return cluster
 	}
@@ -93,7 +93,7 @@ func (a *Agent) addClusterCadence(databases reporting.Cadence) reporting.Cadence
 }
 
 // buildStatusLine summarizes the databases and the cluster node for systemctl status.
-func (a *Agent) buildStatusLine(now hold.Instant) string {
+func (a *Agent) buildStatusLine(now lease.Instant) string {
 	line := a.status.Load().StatusLine(now)
 	if server := a.cluster.Load(); server != nil {
 		line = strings.TrimPrefix(line+"; "+httpapi.Cluster(server.Status).StatusLine(), "; ")

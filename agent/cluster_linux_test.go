@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/reporting"
-	"github.com/witnessd/witnessd/internal/vote"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/corosync/vote"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
 // TestClusterOnly runs in real time, because the listener is a real socket.
@@ -72,10 +72,10 @@ func TestClusterOnly(t *testing.T) {
 // checkClusterCadence checks that neither a large fleet nor missing answers slow a stopped agent's schedule.
 func checkClusterCadence(t *testing.T, a *Agent) {
 	t.Helper()
-	a.heartbeat.reportInterval = reporting.MaxInterval
+	a.heartbeat.reportInterval = timing.MaxReportInterval
 	for _, a.config.Instances = range [][]config.Instance{nil, {{Name: "main"}}} {
-		var schedule reporting.Schedule[hold.Instant]
-		for i, now := 0, hold.Instant(0); i < 10; i++ {
+		var schedule timing.Schedule[lease.Instant]
+		for i, now := 0, lease.Instant(0); i < 10; i++ {
 			cadence := a.reportCadence(now)
 			_, overdue := schedule.Send(now, cadence, 0)
 			delay := schedule.Next(cadence).Sub(now)

@@ -3,26 +3,26 @@ package agent
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/timing"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
 // roundTrips measures the answered requests to the witness or to one partner. The loop owns it.
 type roundTrips struct {
-	peak timing.Peak[hold.Instant]
+	peak timing.Peak[lease.Instant]
 	// since is when the leader changed or the link was opened. Earlier requests have waited for the end of an outage,
 	// not for the network.
-	since hold.Instant
+	since lease.Instant
 }
 
-func (r *roundTrips) recordAnswer(sent, now hold.Instant) {
+func (r *roundTrips) recordAnswer(sent, now lease.Instant) {
 	if sent >= r.since {
 		r.peak.Add(now, max(now.Sub(sent), time.Nanosecond)) // zero means no answer, and a clock may be coarse
 	}
 }
 
 // readDelays returns the recent delays that concern an instance's pair.
-func (a *Agent) readDelays(i *instance, now hold.Instant) (d timing.Delays) {
+func (a *Agent) readDelays(i *instance, now lease.Instant) (d timing.Delays) {
 	var witness, partner, loop time.Duration
 	d.Witness, witness = a.heartbeat.roundTrips.peak.Read(now)
 	d.Stall, loop = a.stalls.Read(now)

@@ -2,8 +2,8 @@
 // demotes the databases, and ensures that a database without a write lease accepts no writes.
 //
 // This package is the loop. One goroutine, in loop.go, owns the state of every pair on the host. Sessions, health
-// checks, database operations and HTTP run concurrently and send it events. The pure functions of agent/hold make all
-// decisions. heartbeat.go sends reports, answers.go passes the answers to hold.Step, and step.go applies the resulting
+// checks, database operations and HTTP run concurrently and send it events. The pure functions of agent/lease make all
+// decisions. heartbeat.go sends reports, answers.go passes the answers to lease.Step, and step.go applies the resulting
 // actions. lease.go has the order in which a lease opens a database, and a fence closes it. The fence has its own
 // goroutine and timer, so a stalled loop or disk cannot keep a database open past its lease.
 //
@@ -15,7 +15,7 @@
 //   - Host names have their last known addresses (names.go). Code that connects takes the resolver from its context.
 //   - The configuration, users and groups are read at startup. The certificate is reloaded in the background.
 //   - The database's password files and certificates fall back to their last content (background.Reader). A standby's
-//     server reads its own, so it is not ready while their disk hangs (owner.LoginFiles).
+//     server reads its own, so it is not ready while their disk hangs (dbuser.LoginFiles).
 //   - Hooks, PgBouncer, systemctl and the other files of state_dir have their own goroutines. Only a change of the
 //     pair's hosts, its removal and the discovery of a cloned machine write such a file on the loop.
 //

@@ -3,7 +3,7 @@ package agent
 import (
 	"context"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // markCopy keeps a cloned machine (rule R17) from joining any pair, even after a reboot. Its image may predate a
@@ -14,7 +14,7 @@ func (a *Agent) markCopy(ctx context.Context) {
 		return
 	}
 	a.isCopy, a.heartbeat.sendNow = true, true
-	a.log.ErrorContext(ctx, "this machine is a copy of the host", "detail", hold.DuplicateMessage)
+	a.log.ErrorContext(ctx, "this machine is a copy of the host", "detail", lease.DuplicateMessage)
 	if err := a.store.MarkCopyOf(a.config.Host); err != nil {
 		a.log.ErrorContext(ctx, "power this machine off: after a restart it may be mistaken for the original host",
 			"error", err)

@@ -3,7 +3,7 @@ package agent
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // saveAheadTimeout is how long the loop waits for a new revision to reach the disk before it continues without it.
@@ -12,20 +12,20 @@ const saveAheadTimeout = 30 * time.Millisecond
 // epochWriter saves the epoch file. Every exposure and arming changes the file's revision, often because a disk is
 // saturated. A sync can then outlast the lease, so the loop must keep renewing meanwhile. The loop owns the writer.
 type epochWriter struct {
-	write   func(hold.File) error
+	write   func(lease.File) error
 	spawn   func(func()) // starts a goroutine that the instance waits for on close
 	changed func()       // called when a slow write has finished
 	ahead   *epochWrite  // the latest write, if saveAhead started it
 }
 
 type epochWrite struct {
-	file hold.File
+	file lease.File
 	err  error
 	done chan struct{} // closed once err is set
 }
 
 // save returns when the file is on disk.
-func (w *epochWriter) save(file hold.File) error {
+func (w *epochWriter) save(file lease.File) error {
 	if last := w.finish(); last != nil && last.file == file {
 		return last.err
 	}
@@ -42,7 +42,7 @@ func (w *epochWriter) finish() *epochWrite {
 }
 
 // saveAhead writes the file in the background, and reports whether save would now return without waiting.
-func (w *epochWriter) saveAhead(file hold.File) bool {
+func (w *epochWriter) saveAhead(file lease.File) bool {
 	if last := w.ahead; last != nil {
 		select {
 		case <-last.done:

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 func TestEpochWriterOnASlowDisk(t *testing.T) {
@@ -16,15 +16,15 @@ func TestEpochWriterOnASlowDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var background sync.WaitGroup
 		defer background.Wait()
-		var disk []hold.Revision
+		var disk []lease.Revision
 		var failure error
 		changed := make(chan struct{}, 3)
-		w := epochWriter{spawn: background.Go, changed: func() { changed <- struct{}{} }, write: func(f hold.File) error {
+		w := epochWriter{spawn: background.Go, changed: func() { changed <- struct{}{} }, write: func(f lease.File) error {
 			time.Sleep(time.Minute / time.Duration(f.Revision)) // a later write would overtake an earlier one
 			disk = append(disk, f.Revision)
 			return failure
 		}}
-		file := func(r hold.Revision) hold.File { return hold.File{Revision: r} }
+		file := func(r lease.Revision) lease.File { return lease.File{Revision: r} }
 
 		began := time.Now()
 		first := w.saveAhead(file(1))
@@ -36,7 +36,7 @@ func TestEpochWriterOnASlowDisk(t *testing.T) {
 			t.Fatal("the saved file did not count")
 		}
 		w.saveAhead(file(2))
-		if err := w.save(file(3)); err != nil || !slices.Equal(disk, []hold.Revision{1, 2, 3}) {
+		if err := w.save(file(3)); err != nil || !slices.Equal(disk, []lease.Revision{1, 2, 3}) {
 			t.Fatalf("wrote %v: %v", disk, err)
 		}
 		failure = errors.New("I/O error")

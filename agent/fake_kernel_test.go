@@ -10,7 +10,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -25,14 +25,14 @@ type fakeKernel struct {
 	opened   bool
 	found    []fence.StartService
 	guarded  []fence.Service
-	until    hold.Instant
+	until    lease.Instant
 	endless  bool
-	readers  hold.Instant
+	readers  lease.Instant
 	shuts    []time.Time
 	letGo    int
 	closed   int
-	answers  []hold.Answers // each change
-	sessions hold.SessionDecision
+	answers  []lease.Answers // each change
+	sessions lease.SessionDecision
 }
 
 func (k *fakeKernel) open(_ context.Context, o fence.KernelOptions) (kernelFence, error) {
@@ -83,7 +83,7 @@ func (k *fakeKernel) Bounded(string) bool {
 	return !k.endless
 }
 
-func (k *fakeKernel) OpenForReads(_ string, until hold.Instant) {
+func (k *fakeKernel) OpenForReads(_ string, until lease.Instant) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.rules {
@@ -153,7 +153,7 @@ func (k *fakeKernel) wantAdmitted(t *testing.T, when, want string) {
 type kernelCalls struct {
 	found         []fence.StartService
 	guarded       []fence.Service
-	until         hold.Instant
+	until         lease.Instant
 	shuts         int
 	letGo, closed int
 }

@@ -11,15 +11,15 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/fence"
+	"github.com/witnessd/witnessd/agent/watchdog"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // startEchoGuard starts a watchdog process that answers, but fences nothing.
-func startEchoGuard() (deadman.Process, error) {
+func startEchoGuard() (watchdog.Process, error) {
 	output, input := io.Pipe()
-	return deadman.Process{Input: input, Output: output, Kill: func() {}}, nil
+	return watchdog.Process{Input: input, Output: output, Kill: func() {}}, nil
 }
 
 func (h *testHost) wantFence(when string, level fence.Level, request witnessv1.Request) {
@@ -41,9 +41,9 @@ func TestUnfencedPrimaryIsNotArmed(t *testing.T) {
 		h := startPrimary(t, w)
 		var broken atomic.Bool
 		h.customize = func(_ *config.Config, o *Options) {
-			o.StartGuard = func() (deadman.Process, error) {
+			o.StartGuard = func() (watchdog.Process, error) {
 				if broken.Load() {
-					return deadman.Process{}, errors.New("cannot fork")
+					return watchdog.Process{}, errors.New("cannot fork")
 				}
 				return startEchoGuard()
 			}

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/health"
+	"github.com/witnessd/witnessd/agent/health"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
 // firstInterval is the heartbeat interval until a pair's policy is known.
@@ -28,17 +28,17 @@ type heartbeatState struct {
 	sequence       uint64
 	term           uint64 // from the newest answer; not the highest term, which a restore can lower
 	termOf         uint64 // sequence number of that answer
-	last           hold.Instant
-	answered       hold.Instant // when the latest answered heartbeat was sent
-	schedule       reporting.Schedule[hold.Instant]
-	reportInterval time.Duration           // from the latest answer
-	reported       []link.PairReport       // in the last heartbeat
-	sent           map[uint64]hold.Instant // unanswered, by sequence
-	sendNow        bool                    // send without waiting for the schedule
+	last           lease.Instant
+	answered       lease.Instant // when the latest answered heartbeat was sent
+	schedule       timing.Schedule[lease.Instant]
+	reportInterval time.Duration            // from the latest answer
+	reported       []link.PairReport        // in the last heartbeat
+	sent           map[uint64]lease.Instant // unanswered, by sequence
+	sendNow        bool                     // send without waiting for the schedule
 	sendPartners   bool
-	linked         hold.Instant // last send to partners; extra reports to the witness must not delay the next
-	linkedExtra    hold.Instant // last send to partners for rule R30, which must not delay the next either
-	reply          hold.PartnerMessage
+	linked         lease.Instant // last send to partners; extra reports to the witness must not delay the next
+	linkedExtra    lease.Instant // last send to partners for rule R30, which must not delay the next either
+	reply          lease.PartnerMessage
 	unknown        map[string]unknownPair // pairs that name an instance this agent does not have
 	keepReporting  bool                   // report as often as an urgent host; see followInterval
 	warnedUnpaired bool                   // warnIfUnpaired has logged its warning
@@ -51,7 +51,7 @@ type unknownPair struct{ name, instance string }
 // partnerRequests tracks the unanswered requests to one partner host.
 type partnerRequests struct {
 	sequence   uint64
-	sent       map[uint64]hold.Instant
+	sent       map[uint64]lease.Instant
 	roundTrips roundTrips
 	contact    health.Contact
 }
@@ -83,24 +83,24 @@ func (b *heartbeatState) followInterval(answer link.Answer) {
 	if answer.ReportInterval == 0 && answer.Slower > 0 {
 		// With a large fleet, an older witness asks for few reports, but considers a host unreachable after one
 		// lease.
-		b.reportInterval, b.keepReporting = reporting.MaxInterval, true
+		b.reportInterval, b.keepReporting = timing.MaxReportInterval, true
 	}
 }
 
 // reportCadence returns how often the host must report to the witness now.
-func (a *Agent) reportCadence(now hold.Instant) (c reporting.Cadence) {
+func (a *Agent) reportCadence(now lease.Instant) (c timing.Cadence) {
 	for _, i := range a.instances {
 		if t := i.state.File.Timing; i.managed && t.Heartbeat > 0 {
-			policy := reporting.Policy{Heartbeat: t.Heartbeat, Lease: t.Lease, Guard: t.Guard}
+			policy := timing.ReportPolicy{Heartbeat: t.Heartbeat, Lease: t.Lease, Guard: t.Guard}
 			c = c.Merge(policy.Cadence(a.heartbeat.reportInterval, a.heartbeat.keepReporting || i.state.Urgent(now)))
 		}
 	}
-	c = cmp.Or(c, reporting.Unpaired().Cadence(a.heartbeat.reportInterval, a.heartbeat.keepReporting))
+	c = cmp.Or(c, timing.Unpaired().Cadence(a.heartbeat.reportInterval, a.heartbeat.keepReporting))
 	return a.addClusterCadence(c)
 }
 
 // sendDue sends the heartbeats that are scheduled or were requested by a decision.
-func (a *Agent) sendDue(now hold.Instant) {
+func (a *Agent) sendDue(now lease.Instant) {
 	b := &a.heartbeat
 	every, cadence := a.heartbeatInterval(), a.reportCadence(now)
 	witness, partners := b.schedule.Next(cadence), b.linked.Add(every)
@@ -127,10 +127,10 @@ func (a *Agent) sendDue(now hold.Instant) {
 
 // updateWithholding applies rule R30 to all instances. It follows sendDue, so that a scheduled heartbeat makes an
 // extra one unnecessary.
-func (a *Agent) updateWithholding(ctx context.Context, now hold.Instant) {
+func (a *Agent) updateWithholding(ctx context.Context, now lease.Instant) {
 	b := &a.heartbeat
 	for _, i := range a.instances {
-		last := hold.LastRequests{Partner: max(b.linked, b.linkedExtra), Witness: b.last}
+		last := lease.LastRequests{Partner: max(b.linked, b.linkedExtra), Witness: b.last}
 		askPartner, askWitness := i.fences.UpdateWithholding(ctx, &i.state, last, now)
 		if askPartner {
 			a.sendPartners(now)
@@ -143,7 +143,7 @@ func (a *Agent) updateWithholding(ctx context.Context, now hold.Instant) {
 }
 
 // nextSendTime returns when sendDue next has something to send, barring new events.
-func (a *Agent) nextSendTime(now hold.Instant) hold.Instant {
+func (a *Agent) nextSendTime(now lease.Instant) lease.Instant {
 	b := &a.heartbeat
 	if b.sendNow {
 		return b.last.Add(minSendInterval)
@@ -153,10 +153,10 @@ func (a *Agent) nextSendTime(now hold.Instant) hold.Instant {
 
 // sendWitness sends one heartbeat without waiting. The answer returns through link.WitnessOptions.OnAnswer as a
 // witnessAnswer event, which the loop passes to handleAnswer.
-func (a *Agent) sendWitness(now hold.Instant, cadence reporting.Cadence) {
+func (a *Agent) sendWitness(now lease.Instant, cadence timing.Cadence) {
 	b := &a.heartbeat
 	if b.sent == nil {
-		b.sent = map[uint64]hold.Instant{}
+		b.sent = map[uint64]lease.Instant{}
 	}
 	announce, overdue := b.schedule.Send(now, cadence, rand.Float64())
 	b.sendNow, b.last = false, now
@@ -173,7 +173,7 @@ func (a *Agent) sendWitness(now hold.Instant, cadence reporting.Cadence) {
 	a.witness.Send(h, overdue)
 }
 
-func forgetOld(sent map[uint64]hold.Instant, newest uint64) {
+func forgetOld(sent map[uint64]lease.Instant, newest uint64) {
 	for seq := range sent {
 		if seq+maxUnanswered < newest {
 			delete(sent, seq)
@@ -199,8 +199,8 @@ func (a *Agent) partnerAddresses() map[string]string {
 }
 
 // sendPartners sends each partner host the state of the pairs shared with it.
-func (a *Agent) sendPartners(now hold.Instant) {
-	says := map[string][]hold.PartnerMessage{}
+func (a *Agent) sendPartners(now lease.Instant) {
+	says := map[string][]lease.PartnerMessage{}
 	for _, i := range a.instances {
 		if !i.managed || i.operations.IsSilent(now) {
 			continue
@@ -216,7 +216,7 @@ func (a *Agent) sendPartners(now hold.Instant) {
 	for host, list := range says {
 		p := a.peers[host]
 		if p == nil {
-			p = &partnerRequests{sent: map[uint64]hold.Instant{}}
+			p = &partnerRequests{sent: map[uint64]lease.Instant{}}
 			a.peers[host] = p
 		}
 		p.sequence++

@@ -5,20 +5,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/hoststatus"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 func TestHostStatus(t *testing.T) {
 	t.Parallel()
-	status := func(h copyHost) hoststatus.Instance {
-		reply := make(chan hoststatus.Report, 1)
+	status := func(h copyHost) agentfile.StatusInstance {
+		reply := make(chan agentfile.StatusReport, 1)
 		h.agent.post(statusEvent{reply})
 		return (<-reply).Instances[0]
 	}
 	withReplica(t, func(t *testing.T, w *world, a, b, c copyHost) {
-		for role, h := range map[hoststatus.Role]copyHost{"primary": a, "mirror": b, "replica": c} {
+		for role, h := range map[agentfile.StatusRole]copyHost{"primary": a, "mirror": b, "replica": c} {
 			if s := status(h); s.Role != role || !s.WitnessReachable || !s.PartnerReachable || !s.Responsive ||
-				s.Writable != (role == hoststatus.Primary) || s.BreakGlassAllowed || s.Blocker != "" {
+				s.Writable != (role == agentfile.StatusPrimary) || s.BreakGlassAllowed || s.Blocker != "" {
 				t.Errorf("a healthy %s: %+v", role, s)
 			}
 		}

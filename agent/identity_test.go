@@ -12,10 +12,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/identity"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // startPair starts both hosts of a leased pair.
@@ -59,7 +59,7 @@ func TestNewPartnerIsLinkedAtOnce(t *testing.T) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		time.Sleep(firstInterval + 700*time.Millisecond) // a heartbeat, a refusal, a second try
 		for _, h := range []*testHost{a, b} {
-			if snap := h.agent.status.Load(); snap.Instances[0].PeerAt == hold.Instant(0) {
+			if snap := h.agent.status.Load(); snap.Instances[0].PeerAt == lease.Instant(0) {
 				t.Errorf("%s has received nothing from its partner", h.name)
 			}
 		}

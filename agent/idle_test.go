@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -21,8 +21,8 @@ func TestIdle(t *testing.T) {
 		h.db.mu.Lock()
 		h.db.onObserve = func() { checks++; h.db.st.Position.Offset += writes; h.db.st.Mirror.Flushed = h.db.st.Position }
 		h.db.mu.Unlock()
-		awake := map[hold.Instant]bool{}
-		w.set(func() { w.asked = func(now hold.Instant) { awake[now] = true } })
+		awake := map[lease.Instant]bool{}
+		w.set(func() { w.asked = func(now lease.Instant) { awake[now] = true } })
 		time.Sleep(seconds * time.Second)
 		w.set(func() { w.asked = nil })
 		// The fence's alarm polls a test clock ten times a second.

@@ -10,15 +10,15 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/fencing"
-	"github.com/witnessd/witnessd/agent/internal/health"
-	"github.com/witnessd/witnessd/agent/internal/operations"
-	"github.com/witnessd/witnessd/agent/internal/routing"
-	"github.com/witnessd/witnessd/agent/internal/upkeep"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/agent/pooler"
+	"github.com/witnessd/witnessd/agent/fencing"
+	"github.com/witnessd/witnessd/agent/health"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/operations"
+	"github.com/witnessd/witnessd/agent/routing"
+	"github.com/witnessd/witnessd/agent/routing/pooler"
 	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/agent/upkeep"
+	"github.com/witnessd/witnessd/agent/warning"
 	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
@@ -29,10 +29,10 @@ type instance struct {
 	engine engine.Engine
 	log    *slog.Logger
 
-	state    hold.State
-	managed  bool         // a pair is known for this instance
-	answered hold.Instant // when the latest heartbeat was sent whose answer had the record of its pair
-	others   []string     // further pair ids that name this instance (R16)
+	state    lease.State
+	managed  bool          // a pair is known for this instance
+	answered lease.Instant // when the latest heartbeat was sent whose answer had the record of its pair
+	others   []string      // further pair ids that name this instance (R16)
 
 	poolers    []string          // host:port of PgBouncer's consoles
 	unresolved []warning.Finding // see reviewNames
@@ -40,8 +40,8 @@ type instance struct {
 	file     state.EpochFile
 	writer   epochWriter // of file
 	mark     state.MarkFile
-	marked   hold.Mark // the mark file's content
-	unmarked bool      // the mark could not be written last time
+	marked   lease.Mark // the mark file's content
+	unmarked bool       // the mark could not be written last time
 
 	unmanaged unmanagedRecord
 
@@ -92,7 +92,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		if err != nil {
 			i.log.ErrorContext(ctx, "could not fence the database", "error", err)
 		}
-		a.post(instanceEvent{i.name, hold.Fenced{Why: why}})
+		a.post(instanceEvent{i.name, lease.Fenced{Why: why}})
 	})
 	ctx, i.stop = context.WithCancel(ctx)
 	i.health.Start(ctx)
@@ -103,9 +103,9 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 }
 
 // connectParts creates the parts of an instance, and gives each what it needs of the agent and of the others.
-func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
+func (a *Agent) connectParts(ctx context.Context, i *instance, file lease.File) {
 	reportNow := func() { a.post(nudge{}) }
-	post := func(ev hold.Event) { a.post(instanceEvent{i.name, ev}) }
+	post := func(ev lease.Event) { a.post(instanceEvent{i.name, ev}) }
 	password := func(ctx context.Context, host, pair string) (string, error) {
 		return a.partners.Password(ctx, host, pair)
 	}
@@ -123,7 +123,7 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
 		AddressPath:     a.store.VirtualIPs(i.name),
 		GateCheckedPath: filepath.Join(a.config.RunDir, i.name+agentfile.GateChecked),
 		Post:            post, OnChange: reportNow,
-		PostAndWait: func(ctx context.Context, ev hold.Event) error { return a.postAndWait(ctx, i.name, ev) },
+		PostAndWait: func(ctx context.Context, ev lease.Event) error { return a.postAndWait(ctx, i.name, ev) },
 	})
 	i.fences = a.fences.NewInstance(fencing.InstanceOptions{
 		Config: i.config, Engine: i.engine, Log: i.log,
@@ -153,9 +153,9 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
 }
 
 // restoreInstance continues with the state that the previous agent process left.
-func (a *Agent) restoreInstance(ctx context.Context, i *instance, file hold.File) {
+func (a *Agent) restoreInstance(ctx context.Context, i *instance, file lease.File) {
 	mark, now := i.mark.Load(), a.clock()
-	i.state, i.marked = hold.New(a.config.Host, file, true, mark, now), mark
+	i.state, i.marked = lease.New(a.config.Host, file, true, mark, now), mark
 	i.state.Incarnation = a.incarnation
 	if i.mark.WasStopped() {
 		i.state = i.state.Stopped()
@@ -186,8 +186,8 @@ func (i *instance) close() {
 }
 
 // joinPair starts managing the instance for a pair that the witness has announced.
-func (i *instance) joinPair(host, incarnation, pair, name string, now hold.Instant) {
-	i.state = hold.New(host, hold.File{Pair: pair, Name: name}, false, hold.Mark{}, now)
+func (i *instance) joinPair(host, incarnation, pair, name string, now lease.Instant) {
+	i.state = lease.New(host, lease.File{Pair: pair, Name: name}, false, lease.Mark{}, now)
 	i.state.Incarnation = incarnation
 	i.setManaged(true)
 }

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/fencing"
+	"github.com/witnessd/witnessd/agent/fencing"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // This file has the order in which a write lease opens a database, and in which a fence closes it. No step goes through
@@ -19,7 +19,7 @@ const fenceTimeout = 190 * time.Millisecond
 type kernelFence interface{ fencing.Kernel }
 
 // renewLease saves a write lease, and passes it to the fence's timer, the engine, the virtual IPs and the kernel fence.
-func (i *instance) renewLease(ctx context.Context, r hold.Renew) error {
+func (i *instance) renewLease(ctx context.Context, r lease.Renew) error {
 	if err := i.writeMark(ctx, r); err != nil {
 		return err
 	}
@@ -33,16 +33,16 @@ func (i *instance) renewLease(ctx context.Context, r hold.Renew) error {
 
 // writeMark saves the lease expiry. A full or read-only run_dir must not cause an outage: a missing mark, or one
 // that expires before the lease, only makes the next agent process more conservative.
-func (i *instance) writeMark(ctx context.Context, r hold.Renew) error {
+func (i *instance) writeMark(ctx context.Context, r lease.Renew) error {
 	err := i.mark.Write(r)
 	i.fences.SetMarkError(err)
 	if err == nil {
-		i.marked, i.unmarked = hold.Mark(r), false
+		i.marked, i.unmarked = lease.Mark(r), false
 		return nil
 	}
 	switch failed := i.mark.Clear(); {
 	case failed == nil:
-		i.marked = hold.Mark{}
+		i.marked = lease.Mark{}
 	case i.marked.Epoch == r.Epoch && !r.Endless && (i.marked.Endless || i.marked.Until > r.Until):
 		return errors.Join(err, failed)
 	}
@@ -54,7 +54,7 @@ func (i *instance) writeMark(ctx context.Context, r hold.Renew) error {
 }
 
 // retryMark saves a lease that could not be saved before. A lease without expiry has no renewal that would.
-func (i *instance) retryMark(ctx context.Context, now hold.Instant) error {
+func (i *instance) retryMark(ctx context.Context, now lease.Instant) error {
 	if !i.unmarked {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (i *instance) retryMark(ctx context.Context, now hold.Instant) error {
 	if !ok {
 		return nil
 	}
-	return i.writeMark(ctx, hold.Renew{Epoch: i.state.File.Epoch, Until: until, Endless: endless})
+	return i.writeMark(ctx, lease.Renew{Epoch: i.state.File.Epoch, Until: until, Endless: endless})
 }
 
 // mayArm enforces rule R8 for the fences and the virtual IPs: from the moment arming is requested, access must expire
@@ -108,7 +108,7 @@ func (a *Agent) fenceAll(ctx context.Context, why string) {
 		now := a.clock()
 		st := i.state.Status(now)
 		bound := i.managed && st.Managed && !i.state.Report(now).Unmanaged
-		if bound && (st.Primary || i.health.LastSeen().Role == hold.RolePrimary) {
+		if bound && (st.Primary || i.health.LastSeen().Role == lease.RolePrimary) {
 			a.fenceInstance(ctx, i, why)
 		}
 	}
@@ -124,7 +124,7 @@ func (a *Agent) dropKernel(ctx context.Context) {
 		if _, _, ok := i.state.ServeUntil(a.clock()); ok || !i.managed || i.state.File.Epoch == 0 {
 			continue
 		}
-		if seen, err := i.health.Observe(ctx); err == nil && (!seen.Running || seen.Role == hold.RoleMirror) {
+		if seen, err := i.health.Observe(ctx); err == nil && (!seen.Running || seen.Role == lease.RoleMirror) {
 			continue
 		}
 		a.fenceInstance(ctx, i, "the kernel fence is being removed, and this host has no write lease")

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/state"
 )
@@ -25,7 +25,7 @@ type event any
 type (
 	instanceEvent struct {
 		name string
-		ev   hold.Event
+		ev   lease.Event
 	}
 	// awaitedEvent is an instanceEvent whose sender waits until the loop has handled it.
 	awaitedEvent struct {
@@ -40,14 +40,14 @@ type (
 	partnerAnswer struct {
 		partner string
 		seq     uint64
-		says    []hold.PartnerMessage
+		says    []lease.PartnerMessage
 	}
 	linkOpened     struct{ partner string }
 	notPartner     struct{ partner string }
 	partnerRequest struct {
 		from  string
-		says  []hold.PartnerMessage
-		reply chan<- []hold.PartnerMessage
+		says  []lease.PartnerMessage
+		reply chan<- []lease.PartnerMessage
 	}
 	// departureOver is for a host that has left the pair, and need no longer be barred.
 	departureOver struct {
@@ -72,7 +72,7 @@ func (a *Agent) post(ev event) {
 
 // postAndWait returns after the loop has handled an event. It returns ctx's error, even if the handling canceled
 // ctx.
-func (a *Agent) postAndWait(ctx context.Context, name string, ev hold.Event) error {
+func (a *Agent) postAndWait(ctx context.Context, name string, ev lease.Event) error {
 	done := make(chan struct{})
 	select {
 	case a.events <- awaitedEvent{instanceEvent{name, ev}, done}:
@@ -93,9 +93,9 @@ func (a *Agent) postAndWait(ctx context.Context, name string, ev hold.Event) err
 
 // postPartnerRequest passes a partner's request to the loop and waits for the response. It runs on gRPC's goroutine.
 func (a *Agent) postPartnerRequest(
-	ctx context.Context, from string, says []hold.PartnerMessage,
-) ([]hold.PartnerMessage, error) {
-	reply := make(chan []hold.PartnerMessage, 1)
+	ctx context.Context, from string, says []lease.PartnerMessage,
+) ([]lease.PartnerMessage, error) {
+	reply := make(chan []lease.PartnerMessage, 1)
 	select {
 	case a.events <- partnerRequest{from: from, says: says, reply: reply}:
 	case <-a.stopped:
@@ -169,8 +169,8 @@ func (a *Agent) loop(ctx context.Context) error {
 }
 
 // sleepTime returns how long the loop can sleep if no event arrives.
-func (a *Agent) sleepTime(now hold.Instant) time.Duration {
-	next := min(now.Add(maxSleep), a.nextSendTime(now), hold.Instant(a.watchdog.Next()))
+func (a *Agent) sleepTime(now lease.Instant) time.Duration {
+	next := min(now.Add(maxSleep), a.nextSendTime(now), lease.Instant(a.watchdog.Next()))
 	for _, i := range a.instances {
 		if i.managed {
 			next = min(next, i.state.Next(now))
@@ -185,7 +185,7 @@ var errStopped = errors.New("agent is stopping")
 
 func (a *Agent) tickAll(ctx context.Context) error {
 	for _, i := range a.instances {
-		if err := a.step(ctx, i, hold.Tick{}); err != nil {
+		if err := a.step(ctx, i, lease.Tick{}); err != nil {
 			return err
 		}
 	}

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/dial"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/resolver"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 // nameReviewInterval is how soon the name of a new node or partner is resolved, if it is not dialed before.
@@ -29,7 +29,7 @@ func (a *Agent) openResolver(ctx context.Context) context.Context {
 	a.prefetches = a.opts.Dial == nil || a.opts.Lookup != nil
 	if a.opts.Dial == nil {
 		a.opts.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return dial.Context(resolver.NewContext(ctx, a.names), "tcp", address) // gRPC dials with its own context
+			return socket.Dial(resolver.NewContext(ctx, a.names), "tcp", address) // gRPC dials with its own context
 		}
 	}
 	if a.opts.Listen == nil {
@@ -42,7 +42,7 @@ func (a *Agent) openResolver(ctx context.Context) context.Context {
 
 // reviewNames keeps every name resolved that a failover may need, also of nodes and hosts that are not dialed now, and
 // records for each instance which of them fail.
-func (a *Agent) reviewNames(now hold.Instant) {
+func (a *Agent) reviewNames(now lease.Instant) {
 	if !a.prefetches || now < a.nextNameReview {
 		return
 	}

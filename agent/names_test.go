@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/internal/resolver"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 )
 
 // The saved addresses outlast a restart of the agent, so only a name without one is reported at once.

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/resolver"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 )
 
 // TestAgentFilesAreClosed: the files that an agent creates pass the permission check, whatever the umask.
@@ -36,7 +36,7 @@ func TestAgentFilesAreClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.names.Close()
-	if err := a.store.Epoch("main").Save(hold.File{Pair: "p", Name: "payroll", Epoch: 1}); err != nil {
+	if err := a.store.Epoch("main").Save(lease.File{Pair: "p", Name: "payroll", Epoch: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if open, err := c.RestrictPermissions(); err != nil || len(open) > 0 {

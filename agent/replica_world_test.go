@@ -11,7 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/internal/httpapi"
+	"github.com/witnessd/witnessd/agent/httpapi"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 

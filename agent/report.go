@@ -6,12 +6,12 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
-func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
+func (a *Agent) buildReports(now lease.Instant) []link.PairReport {
 	var reports []link.PairReport
 	for _, i := range a.instances {
 		if i.operations.IsSilent(now) {
@@ -20,7 +20,7 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 		r := a.buildReport(i, now)
 		reports = append(reports, r)
 		for _, other := range i.others {
-			r.Report = hold.Report{Pair: other, Engine: r.Engine}
+			r.Report = lease.Report{Pair: other, Engine: r.Engine}
 			r.OtherRight = i.state.OtherRight(now)
 			r.Complaint = "instance " + i.name + " belongs to pair " + i.state.File.Name + " already; remove that pair first"
 			reports = append(reports, r)
@@ -30,14 +30,14 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 		u := a.heartbeat.unknown[pair]
 		reports = append(reports, link.PairReport{
 			Member: link.Member{Host: a.config.Host, Instance: u.instance},
-			Report: hold.Report{Pair: pair, Complaint: "agent of " + a.config.Host + " has no instance named " +
+			Report: lease.Report{Pair: pair, Complaint: "agent of " + a.config.Host + " has no instance named " +
 				u.instance + "; add it to the agent's configuration, or create the pair with host=instance"},
 		})
 	}
 	return reports
 }
 
-func (a *Agent) buildReport(i *instance, now hold.Instant) link.PairReport {
+func (a *Agent) buildReport(i *instance, now lease.Instant) link.PairReport {
 	s := &i.state
 	level, note := i.fences.Level(s)
 	r := link.PairReport{
@@ -51,11 +51,11 @@ func (a *Agent) buildReport(i *instance, now hold.Instant) link.PairReport {
 	if i.managed {
 		r.Report = s.Report(now)
 		r.Task = cmp.Or(i.operations.TaskResult(), r.Task)
-		if r.Request == hold.RequestArm && !i.mayArm() {
-			r.Request = hold.RequestNone // retried with the next heartbeat
+		if r.Request == lease.RequestArm && !i.mayArm() {
+			r.Request = lease.RequestNone // retried with the next heartbeat
 		}
-		if r.SiteRequest == hold.SiteRequestArm && !i.mayArm() {
-			r.SiteRequest = hold.SiteRequestNone
+		if r.SiteRequest == lease.SiteRequestArm && !i.mayArm() {
+			r.SiteRequest = lease.SiteRequestNone
 		}
 		if s.IsReplica() {
 			r.Lag = i.health.MeasureLag(&s.File, &r.Engine, i.routes.Partner().ServedAt, now)
@@ -81,7 +81,7 @@ func sameState(a, b link.PairReport) bool {
 	if !a.SameState(&b.Report) || a.Pair != b.Pair || len(b.Hooks) > 0 || summarizeReplica(&a) != summarizeReplica(&b) {
 		return false
 	}
-	a.Report, b.Report, a.Lag, a.Delays = hold.Report{}, hold.Report{}, b.Lag, b.Delays
+	a.Report, b.Report, a.Lag, a.Delays = lease.Report{}, lease.Report{}, b.Lag, b.Delays
 	a.GateSessions = b.GateSessions // the next scheduled report is soon enough
 	return reflect.DeepEqual(a, b)  // also covers fields that are added later
 }
@@ -90,14 +90,14 @@ func sameState(a, b link.PairReport) bool {
 // early report, because the figures themselves change all the time.
 type replicaState struct {
 	lagKnown, positionKnown, near, contact bool
-	followed                               hold.Epoch
+	followed                               lease.Epoch
 	maxReplicas                            int
 }
 
 func summarizeReplica(r *link.PairReport) replicaState {
 	return replicaState{
 		lagKnown: r.Lag.Replayed > 0, positionKnown: r.PrimaryPosition > 0,
-		near:     reporting.IsCaughtUp(r.Engine.Position, r.PrimaryPosition, r.Lag.Replayed),
+		near:     timing.IsCaughtUp(r.Engine.Position, r.PrimaryPosition, r.Lag.Replayed),
 		contact:  r.Lag.Contact > 0 && r.Lag.Contact <= r.Longest,
 		followed: r.Followed, maxReplicas: r.Engine.MaxReplicas,
 	}

@@ -4,11 +4,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/internal/hosthealth"
-	"github.com/witnessd/witnessd/internal/reporting"
-	"github.com/witnessd/witnessd/internal/timing"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
 func TestDelaysAreReported(t *testing.T) {
@@ -32,7 +31,7 @@ func TestDelaysAreReported(t *testing.T) {
 }
 
 func TestOutageIsNoRoundTrip(t *testing.T) {
-	r := roundTrips{since: hold.Instant(time.Hour)}
+	r := roundTrips{since: lease.Instant(time.Hour)}
 	now := r.since.Add(time.Millisecond)
 	r.recordAnswer(r.since.Add(-time.Second), now)
 	r.recordAnswer(r.since, now)
@@ -67,16 +66,16 @@ func TestOnlySicknessCausesAnEarlyReport(t *testing.T) {
 func TestLagIsReportedEarlyOnlyAtALimit(t *testing.T) {
 	report := func(behind uint64, replayed, contact time.Duration) link.PairReport {
 		return link.PairReport{
-			Report: hold.Report{PrimaryPosition: behind, Longest: 3 * time.Second},
+			Report: lease.Report{PrimaryPosition: behind, Longest: 3 * time.Second},
 			Lag:    link.ReplicaLag{Replayed: replayed, Missing: replayed, Contact: contact},
 		}
 	}
 	before := report(1, 1, 1)
-	if !sameState(before, report(reporting.MaxSpareBehind, reporting.MaxSpareLag, time.Second)) {
+	if !sameState(before, report(timing.MaxSpareBehind, timing.MaxSpareLag, time.Second)) {
 		t.Error("a lag within the limits defeats the report interval")
 	}
 	for name, after := range map[string]link.PairReport{
-		"too many bytes": report(reporting.MaxSpareBehind+1, 1, 1), "too old": report(1, reporting.MaxSpareLag+1, 1),
+		"too many bytes": report(timing.MaxSpareBehind+1, 1, 1), "too old": report(1, timing.MaxSpareLag+1, 1),
 		"unknown": report(1, 0, 1), "no contact": report(1, 1, 4*time.Second),
 	} {
 		if sameState(before, after) {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/witnessd/witnessd/agent/internal/vmgenid"
-	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
 // Rule R31: a machine that was reverted to a snapshot with memory wakes up with rights that may have ended long ago.
@@ -29,7 +29,7 @@ type (
 
 // checkSequence returns ErrReverted if a peer has received a heartbeat that is still in this process's future.
 func checkSequence(peer string, received, lastSent uint64) error {
-	if !reporting.ProvesRevert(received, lastSent) {
+	if !timing.ProvesRevert(received, lastSent) {
 		return nil
 	}
 	return fmt.Errorf("%w: %s has received heartbeat %d, but this agent has sent only %d", ErrReverted, peer, received,
@@ -43,12 +43,12 @@ func (a *Agent) watchVMGeneration(ctx context.Context) {
 		return // a simulated host has no kernel
 	}
 	if open == nil {
-		open = vmgenid.Open
+		open = proc.OpenVMGeneration
 	}
 	log, err := open()
 	if err == nil {
 		context.AfterFunc(ctx, func() { _ = log.Close() })
-		err = vmgenid.WaitForChange(log)
+		err = proc.WaitForVMGeneration(log)
 	}
 	switch {
 	case err == nil:

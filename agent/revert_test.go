@@ -8,7 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -46,7 +46,7 @@ func TestNewVMGeneration(t *testing.T) {
 		if err := <-h.ended; !errors.Is(err, ErrReverted) || h.db.currentRole() == engine.RolePrimary {
 			t.Fatalf("the agent ended with %v, and the database is %v", err, h.db.currentRole())
 		}
-		if mark := h.agent.store.Mark("main"); mark.Load() != (hold.Mark{}) || mark.WasAnswered() {
+		if mark := h.agent.store.Mark("main"); mark.Load() != (lease.Mark{}) || mark.WasAnswered() {
 			t.Errorf("left the mark %+v, answered: %v", mark.Load(), mark.WasAnswered())
 		}
 		former := h.agent.incarnation

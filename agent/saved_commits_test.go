@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/internal/hoststatus"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -71,7 +71,7 @@ func TestSavedCommitsLeaveHostHealthy(t *testing.T) {
 		h.start()
 		defer h.stop()
 		time.Sleep(5 * time.Second)
-		reply := make(chan hoststatus.Report, 1)
+		reply := make(chan agentfile.StatusReport, 1)
 		h.agent.post(statusEvent{reply})
 		if s := (<-reply).Instances[0]; s.Blocker == "lost" || s.Warning == "lost" {
 			t.Errorf("witness-agent status would fail: %+v", s)

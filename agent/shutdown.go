@@ -4,15 +4,15 @@ import (
 	"context"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/systemd"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/systemd"
 )
 
 // hostShutdown is the loop's event for ShutDown.
 type hostShutdown struct{}
 
 // ShutDown prepares the host's shutdown: primaries hand over, mirrors wait until commits are released, and every paired
-// database is stopped. It does not wait; Run returns when that is done, after [hold.ShutdownTimeout] at the latest.
+// database is stopped. It does not wait; Run returns when that is done, after [lease.ShutdownTimeout] at the latest.
 func (a *Agent) ShutDown() { a.post(hostShutdown{}) }
 
 // stateQueryTimeout bounds the query for the system's state. It is less than the unit's TimeoutStopSec.
@@ -39,11 +39,11 @@ func (a *Agent) beginShutdown(ctx context.Context) error {
 	if a.shutdownBy != 0 {
 		return nil
 	}
-	a.shutdownBy = a.clock().Add(hold.ShutdownTimeout)
+	a.shutdownBy = a.clock().Add(lease.ShutdownTimeout)
 	a.watchdog.ExtendStop()
-	a.log.InfoContext(ctx, "host is shutting down; handing over and stopping databases", "limit", hold.ShutdownTimeout)
+	a.log.InfoContext(ctx, "host is shutting down; handing over and stopping databases", "limit", lease.ShutdownTimeout)
 	for _, i := range a.instances {
-		if err := a.step(ctx, i, hold.ShutDown{}); err != nil {
+		if err := a.step(ctx, i, lease.ShutDown{}); err != nil {
 			return err
 		}
 	}
@@ -51,7 +51,7 @@ func (a *Agent) beginShutdown(ctx context.Context) error {
 }
 
 // shutdownEnded reports whether the loop should exit because a shutdown has completed or timed out.
-func (a *Agent) shutdownEnded(ctx context.Context, now hold.Instant) bool {
+func (a *Agent) shutdownEnded(ctx context.Context, now lease.Instant) bool {
 	if a.shutdownBy == 0 {
 		return false
 	}
@@ -63,7 +63,7 @@ func (a *Agent) shutdownEnded(ctx context.Context, now hold.Instant) bool {
 	}
 	switch {
 	case len(pending) == 0:
-		took := hold.ShutdownTimeout - a.shutdownBy.Sub(now)
+		took := lease.ShutdownTimeout - a.shutdownBy.Sub(now)
 		a.log.InfoContext(ctx, "databases are stopped; the host can shut down", "took", took.Round(time.Millisecond))
 	case now >= a.shutdownBy:
 		a.log.ErrorContext(ctx, "databases did not stop in time; the shutdown continues", "instances", pending)

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/witnessd/witnessd/agent/internal/systemd"
+	"github.com/witnessd/witnessd/internal/sys/systemd"
 )
 
 // openSockets takes over the sockets on which the previous agent process served clients and load balancers.

@@ -7,10 +7,10 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/httpapi"
-	"github.com/witnessd/witnessd/internal/admission"
-	"github.com/witnessd/witnessd/internal/logqueue"
+	"github.com/witnessd/witnessd/agent/httpapi"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/identity/connlimit"
+	"github.com/witnessd/witnessd/internal/sys/logqueue"
 )
 
 // publishStatus is called by the loop after every event.
@@ -24,7 +24,7 @@ func (a *Agent) publishStatus() {
 }
 
 // buildStatus is called by the loop.
-func (a *Agent) buildStatus(i *instance, now hold.Instant) httpapi.InstanceStatus {
+func (a *Agent) buildStatus(i *instance, now lease.Instant) httpapi.InstanceStatus {
 	level, note := i.fences.Level(&i.state)
 	partner := i.routes.Partner()
 	st := httpapi.InstanceStatus{
@@ -69,13 +69,13 @@ func (a *Agent) publishStopping(instance string) {
 
 // Shown is one instance's status for RoleEndpoints.
 type Shown struct {
-	hold.Status
-	Partner hold.Observation // the partner's latest report of its database
+	lease.Status
+	Partner lease.Observation // the partner's latest report of its database
 }
 
 // RoleEndpoints serves the role endpoints from the caller's statuses, keyed by instance, for testing a load
 // balancer's configuration. look is called for each request.
-func RoleEndpoints(clock func() hold.Instant, observe func() map[string]Shown) http.Handler {
+func RoleEndpoints(clock func() lease.Instant, observe func() map[string]Shown) http.Handler {
 	return httpapi.RoleHandler(clock, func() *httpapi.Snapshot {
 		s := &httpapi.Snapshot{At: clock()}
 		for name, shown := range observe() {
@@ -104,7 +104,7 @@ func (a *Agent) serveHTTP(ctx context.Context) error {
 		a.reg.MustRegister(cluster)
 		handler = cluster.AddRoutes(handler, a.config.ClusterOnly())
 	}
-	server := admission.NewHTTPServer(handler, a.metrics.CountRejection, a.log)
+	server := connlimit.NewHTTPServer(handler, a.metrics.CountRejection, a.log)
 	a.background.Go(func() {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			a.exitOnError(ctx, "http", err)

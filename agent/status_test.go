@@ -15,18 +15,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/httpapi"
+	"github.com/witnessd/witnessd/agent/httpapi"
+	"github.com/witnessd/witnessd/agent/lease"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // TestEndingIsToldAtOnce: no client is routed here between the decision to stop and the next snapshot. Other
 // instances are unaffected.
 func TestEndingIsToldAtOnce(t *testing.T) {
-	now := hold.Instant(time.Hour)
+	now := lease.Instant(time.Hour)
 	a := &Agent{}
 	a.publishStopping("main") // nothing was published yet
-	first := httpapi.InstanceStatus{Name: "main", Status: hold.Status{Serving: true, ServesFor: -1}}
+	first := httpapi.InstanceStatus{Name: "main", Status: lease.Status{Serving: true, ServesFor: -1}}
 	second := first
 	second.Name = "other"
 	before := &httpapi.Snapshot{At: now, Instances: []httpapi.InstanceStatus{first, second}}

@@ -6,24 +6,24 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/fencing"
-	"github.com/witnessd/witnessd/agent/internal/health"
+	"github.com/witnessd/witnessd/agent/fencing"
+	"github.com/witnessd/witnessd/agent/health"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
-// step runs hold.Step and applies its actions, then follows up with at most ticksToSettle ticks until no action
+// step runs lease.Step and applies its actions, then follows up with at most ticksToSettle ticks until no action
 // results. An error means that the agent is no longer safe.
-func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
+func (a *Agent) step(ctx context.Context, i *instance, ev lease.Event) error {
 	switch e := ev.(type) {
-	case hold.EngineObserved:
+	case lease.EngineObserved:
 		i.health.RecordObservation(e.Engine)
 		i.upkeep.RecordObservation(e.Engine)
-		e.Engine.AnswersWithheld = i.fences.Answers() == hold.AnswersWithheld
+		e.Engine.AnswersWithheld = i.fences.Answers() == lease.AnswersWithheld
 		e.Engine.Unfenced = i.fences.IsInsufficient(&i.state)
 		ev = e
-	case hold.ObservationFailed:
+	case lease.ObservationFailed:
 		i.health.RecordFailure(e.Err)
-	case hold.Fenced:
+	case lease.Fenced:
 		a.metrics.Fences.Inc()
 		i.routes.SetFenceReason(e.Why)
 	}
@@ -34,7 +34,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	}
 	i.fences.RecordEvent(&i.state, ev, now)
 	i.routes.RecordEvent(&i.state, ev, now)
-	_, observed := ev.(hold.EngineObserved)
+	_, observed := ev.(lease.EngineObserved)
 	for n := 0; n <= ticksToSettle; n++ {
 		did, err := a.stepOnce(ctx, i, ev)
 		if err != nil {
@@ -43,7 +43,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 		if !did {
 			break
 		}
-		ev = hold.Tick{}
+		ev = lease.Tick{}
 	}
 	if observed {
 		i.fences.CoverNewAddresses(ctx, &i.state)
@@ -56,11 +56,11 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 }
 
 // stepOnce runs one step and reports whether it produced actions.
-func (a *Agent) stepOnce(ctx context.Context, i *instance, ev hold.Event) (did bool, err error) {
-	var actions []hold.Action
+func (a *Agent) stepOnce(ctx context.Context, i *instance, ev lease.Event) (did bool, err error) {
+	var actions []lease.Action
 	peer, hosts := i.state.File.Peer, i.state.File.Hosts
 	stopped, answered := i.state.LeftStopped(), i.state.WitnessAnswered()
-	i.state, actions = hold.Step(i.state, ev, a.clock())
+	i.state, actions = lease.Step(i.state, ev, a.clock())
 	if is := i.state.LeftStopped(); is != stopped {
 		if err := i.mark.NoteStopped(is); err != nil {
 			i.log.WarnContext(ctx, "could not record a manual stop; a restart of the agent will start the database",
@@ -89,9 +89,9 @@ func (a *Agent) stepOnce(ctx context.Context, i *instance, ev hold.Event) (did b
 }
 
 // applyAction executes one action. Order matters: saving, fencing and renewing precede sending.
-func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action) error {
+func (a *Agent) applyAction(ctx context.Context, i *instance, action lease.Action) error {
 	switch act := action.(type) {
-	case hold.Save:
+	case lease.Save:
 		i.fences.SetFile(i.state.File) // the step's last file, so that the rules change only once
 		if err := i.writer.save(act.File); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
@@ -105,24 +105,24 @@ func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action
 		if act.File.Epoch > 0 && act.File.Primary != i.state.Self {
 			i.routes.DropAddresses(ctx) // they may predate the pair
 		}
-	case hold.Renew:
+	case lease.Renew:
 		if err := i.renewLease(ctx, act); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
-	case hold.Fence:
+	case lease.Fence:
 		a.fenceInstance(ctx, i, act.Why)
-	case hold.Do:
-		if act.Op == hold.OpStop {
+	case lease.Do:
+		if act.Op == lease.OpStop {
 			a.publishStopping(i.name)
 		}
 		i.operations.Begin(ctx, &i.state, act, i.routes.BeginOperation(act, &i.state.File))
-	case hold.SendWitness:
+	case lease.SendWitness:
 		a.heartbeat.sendNow = true
-	case hold.SendPartner:
+	case lease.SendPartner:
 		a.heartbeat.sendPartners = true
-	case hold.ReplyPartner:
+	case lease.ReplyPartner:
 		a.heartbeat.reply = act.Says
-	case hold.Note:
+	case lease.Note:
 		level := slog.LevelInfo
 		if act.Warn {
 			level = slog.LevelWarn
@@ -135,14 +135,14 @@ func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action
 }
 
 // propagateState passes the state to the parts of each instance after an event.
-func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
+func (a *Agent) propagateState(ctx context.Context, now lease.Instant) {
 	a.reviewNames(now)
 	if a.fences.RetryKernel(ctx, a.allFences, now) {
 		a.heartbeat.sendNow = true
 	}
 	a.fences.UpdateGuard(a.allFences, now)
 	for _, i := range a.instances {
-		s, st := &i.state, hold.Status{}
+		s, st := &i.state, lease.Status{}
 		i.fences.RetryRules(ctx, s, now)
 		if i.managed {
 			st = s.Status(now)
@@ -162,7 +162,7 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 }
 
 // allFences is a [fencing.Instances].
-func (a *Agent) allFences(yield func(*fencing.Instance, *hold.State) bool) {
+func (a *Agent) allFences(yield func(*fencing.Instance, *lease.State) bool) {
 	for _, i := range a.instances {
 		if !yield(i.fences, &i.state) {
 			return
@@ -171,7 +171,7 @@ func (a *Agent) allFences(yield func(*fencing.Instance, *hold.State) bool) {
 }
 
 // collectHealthInput collects what the other parts contribute to an instance's warnings and risks.
-func (a *Agent) collectHealthInput(i *instance, st hold.Status, now hold.Instant) health.UpdateInput {
+func (a *Agent) collectHealthInput(i *instance, st lease.Status, now lease.Instant) health.UpdateInput {
 	s, partner := &i.state, i.routes.Partner()
 	in := health.UpdateInput{
 		PartnerServes: partner.Serving && now.Sub(partner.At) <= s.File.Timing.Lease, Fence: i.fences.Warnings(s),

@@ -3,7 +3,7 @@ package agent
 import (
 	"context"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/state"
 )
 
@@ -22,14 +22,14 @@ func loadUnmanagedRecord(file state.UnmanagedFile) unmanagedRecord {
 // recordUnmanaged runs after each step. The file is written before the witness learns that the database was handed
 // back, so it exists when "pair remove" returns. It is removed when a pair claims the database again. A change that
 // has failed is retried, also after the pair is gone.
-func (i *instance) recordUnmanaged(ctx context.Context, ev hold.Event, now hold.Instant) {
+func (i *instance) recordUnmanaged(ctx context.Context, ev lease.Event, now lease.Instant) {
 	r := &i.unmanaged
 	switch ev := ev.(type) {
-	case hold.EngineDone, hold.WitnessResponse:
+	case lease.EngineDone, lease.WitnessResponse:
 		if i.state.File.Epoch > 0 { // A pair that is still forming has not touched the database.
 			r.wanted = i.state.Report(now).Unmanaged
 		}
-	case hold.Forget:
+	case lease.Forget:
 		r.wanted = r.wanted && !ev.Superseded
 	}
 	if r.wanted == r.exists {

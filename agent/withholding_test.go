@@ -8,18 +8,18 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/agent/lease"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/need"
 )
 
-func (k *fakeKernel) SetAnswers(_ string, answers hold.Answers) {
+func (k *fakeKernel) SetAnswers(_ string, answers lease.Answers) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.answers = slices.Compact(append(k.answers, answers))
 }
 
-func (k *fakeKernel) SetSessions(_ string, d hold.SessionDecision) {
+func (k *fakeKernel) SetSessions(_ string, d lease.SessionDecision) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.sessions = d
@@ -28,7 +28,7 @@ func (k *fakeKernel) SetSessions(_ string, d hold.SessionDecision) {
 func (k *fakeKernel) Withholds(string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return len(k.answers) > 0 && k.answers[len(k.answers)-1] == hold.AnswersWithheld
+	return len(k.answers) > 0 && k.answers[len(k.answers)-1] == lease.AnswersWithheld
 }
 
 // withholdingPair is an armed pair whose primary has a kernel fence.
@@ -83,7 +83,7 @@ func (p withholdingPair) changeDatabase(change func(*fakeDB)) {
 }
 
 // wantAfter checks all changes of the treatment of answers so far.
-func (p withholdingPair) wantAfter(delay time.Duration, want ...hold.Answers) {
+func (p withholdingPair) wantAfter(delay time.Duration, want ...lease.Answers) {
 	p.t.Helper()
 	time.Sleep(delay)
 	k := p.primary.kernel
@@ -105,8 +105,8 @@ const withholdLimit = 751 * time.Millisecond
 func TestWithholdsWhenIsolated(t *testing.T) {
 	forEachHeartbeat(t, func(p withholdingPair) {
 		p.isolate()
-		p.wantAfter(withholdLimit, hold.AnswersWithheld)
-		p.wantAfter(12*time.Second, hold.AnswersWithheld, hold.AnswersDiscarded)
+		p.wantAfter(withholdLimit, lease.AnswersWithheld)
+		p.wantAfter(12*time.Second, lease.AnswersWithheld, lease.AnswersDiscarded)
 	})
 }
 
@@ -114,30 +114,30 @@ func TestWithholdsUntilSafe(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(p withholdingPair)
 		delay  time.Duration
-		want   hold.Answers
+		want   lease.Answers
 	}{
 		"the mirror confirms": {func(p withholdingPair) {
 			p.changeDatabase(func(d *fakeDB) { d.st.Mirror.Flushed = d.st.Position })
-		}, 250 * time.Millisecond, hold.AnswersDelivered},
+		}, 250 * time.Millisecond, lease.AnswersDelivered},
 		"the pair is exposed": {func(p withholdingPair) {
 			p.changeDatabase(func(d *fakeDB) { d.onObserve = func() { d.st.Mirror.Attached = false } })
 			time.Sleep(250 * time.Millisecond)
 			p.set(func() { p.pairs[0].Right = witnessv1.Right_RIGHT_SOLE; p.pairs[0].Revision++ })
-		}, time.Second, hold.AnswersDelivered},
+		}, time.Second, lease.AnswersDelivered},
 		"the database restarts": {func(p withholdingPair) {
 			p.changeDatabase(func(d *fakeDB) { d.st.Run, d.st.Mirror.Flushed = "another", d.st.Position })
-		}, 250 * time.Millisecond, hold.AnswersDiscarded},
-		"the link fails again": {withholdingPair.isolate, 12 * time.Second, hold.AnswersDiscarded},
-		"no proof comes":       {func(withholdingPair) {}, 15 * time.Second, hold.AnswersDiscarded},
+		}, 250 * time.Millisecond, lease.AnswersDiscarded},
+		"the link fails again": {withholdingPair.isolate, 12 * time.Second, lease.AnswersDiscarded},
+		"no proof comes":       {func(withholdingPair) {}, 15 * time.Second, lease.AnswersDiscarded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			forEachHeartbeat(t, func(p withholdingPair) {
 				p.isolate()
 				time.Sleep(1200 * time.Millisecond)
 				p.restoreWitness()
-				p.wantAfter(time.Second, hold.AnswersWithheld)
+				p.wantAfter(time.Second, lease.AnswersWithheld)
 				c.change(p)
-				p.wantAfter(c.delay, hold.AnswersWithheld, c.want)
+				p.wantAfter(c.delay, lease.AnswersWithheld, c.want)
 			})
 		})
 	}
@@ -151,9 +151,9 @@ func TestWithholdsAcrossRestart(t *testing.T) {
 		p.setSilent(false)
 		p.changeDatabase(func(d *fakeDB) { d.onObserve = func() { d.st.Mirror.Flushed.Offset = 10 } })
 		p.primary.start()
-		p.wantAfter(time.Second, hold.AnswersWithheld)
+		p.wantAfter(time.Second, lease.AnswersWithheld)
 		p.changeDatabase(func(d *fakeDB) { d.onObserve, d.st.Mirror.Flushed = nil, d.st.Position })
-		p.wantAfter(time.Second, hold.AnswersWithheld, hold.AnswersDelivered)
+		p.wantAfter(time.Second, lease.AnswersWithheld, lease.AnswersDelivered)
 	})
 }
 
@@ -171,7 +171,7 @@ func TestWithholdsNothing(t *testing.T) {
 			p.isolate()
 		},
 		"agent stalls": func(p withholdingPair) {
-			reply := make(chan []hold.PartnerMessage)
+			reply := make(chan []lease.PartnerMessage)
 			p.primary.agent.post(partnerRequest{reply: reply}) // blocks the loop
 			time.Sleep(1500 * time.Millisecond)
 			<-reply
@@ -228,7 +228,7 @@ func TestWithholdsWaitingSession(t *testing.T) {
 		}
 		p.changeDatabase(func(d *fakeDB) {
 			d.st.Position.Offset += 100
-			d.st.Mirror.Waiting = []hold.Waiter{{Port: 40000, Logged: true}}
+			d.st.Mirror.Waiting = []lease.Waiter{{Port: 40000, Logged: true}}
 		})
 		wantAfter(limit, 1)
 		p.changeDatabase(func(d *fakeDB) { d.st.Mirror.Waiting = nil }) // canceled

@@ -23,11 +23,11 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/internal/identity"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 )
 
 // world is a scripted witness and hosts with real agents, in memory and virtual time.
@@ -40,8 +40,8 @@ type world struct {
 	listeners map[string]*bufconn.Listener
 	conns     map[string][]net.Conn
 	cuts      map[string]bool
-	asked     func(now hold.Instant) // called when an agent reads the clock; may be nil
-	policy    *witnessv1.Policy      // of all pairs
+	asked     func(now lease.Instant) // called when an agent reads the clock; may be nil
+	policy    *witnessv1.Policy       // of all pairs
 
 	nodes []*fakeNode
 	pairs []*witnessv1.PairAnswer // the records; instance and partner are filled in by host
@@ -65,8 +65,8 @@ func newWorld(t *testing.T, nodes int, house *identitytest.CA) *world {
 	return w
 }
 
-func (w *world) clock() hold.Instant {
-	now := hold.Instant(time.Since(w.began) + time.Hour)
+func (w *world) clock() lease.Instant {
+	now := lease.Instant(time.Since(w.began) + time.Hour)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.asked != nil {

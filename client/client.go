@@ -15,7 +15,7 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 
-	"github.com/witnessd/witnessd/internal/resolver"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 )
 
 // DefaultTimeout is used when [Config.Timeout] is zero.

@@ -22,10 +22,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/client"
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
-	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/internal/identity"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 const w1, w2, w3 = "w1:7401", "w2:7401", "w3:7401"

@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
 )
 
 // LoadCredentials reads a user's tls.crt, tls.key and ca.crt from a directory, as witnessctl certs user writes them,

@@ -13,11 +13,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
-	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/authority"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 // TestMain starts the node that the examples call: a fake behind real mutual TLS. test/e2e/api uses a real witness.

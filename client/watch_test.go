@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/witnessd/witnessd/client"
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 // TestWatchEvents checks that each event arrives once although one node freezes and the next one fails.

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/raftstore"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // observed records what the nodes reported during the faults.

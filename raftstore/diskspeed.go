@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/nodeproblem"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 const (
@@ -76,26 +76,26 @@ func (d *diskSpeed) measure(sync func() error) (fast, changed bool) {
 	return sample == diskFast, d.level != before
 }
 
-func (d *diskSpeed) problems() []nodeproblem.Problem {
+func (d *diskSpeed) problems() []protocol.NodeProblem {
 	const remedy = "move its data directory to a faster disk, or other I/O off that disk: see docs/reference/sizing.md"
-	tooSlow := nodeproblem.Kind{Code: "disk_too_slow", Unreliable: true}
+	tooSlow := protocol.ProblemKind{Code: "disk_too_slow", Unreliable: true}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	var p nodeproblem.Problem
+	var p protocol.NodeProblem
 	switch {
 	case !d.began.IsZero() && clock.Since(d.began) >= hungSyncTimeout:
 		p = tooSlow.With(fmt.Sprintf("has waited over %v for its disk, and may exit in an election", hungSyncTimeout), remedy)
 	case d.level == diskTooSlow && d.err != nil:
-		p = nodeproblem.Kind{Code: "disk_failing", Unreliable: true}.With(
+		p = protocol.ProblemKind{Code: "disk_failing", Unreliable: true}.With(
 			"cannot write to its data directory, and would exit in an election: "+d.err.Error(),
 			"check that disk's free space, permissions and health")
 	case d.level == diskTooSlow:
 		p = tooSlow.With(fmt.Sprintf("needs over %v for an fsync, and may exit in an election", tooSlowSyncTime), remedy)
 	case d.level == diskSlow:
-		p = nodeproblem.Kind{Code: "disk_slow"}.With(
+		p = protocol.ProblemKind{Code: "disk_slow"}.With(
 			fmt.Sprintf("needs over %v for an fsync, which delays elections and failovers by seconds", slowSyncTime), remedy)
 	default:
 		return nil
 	}
-	return []nodeproblem.Problem{p}
+	return []protocol.NodeProblem{p}
 }

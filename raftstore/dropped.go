@@ -14,9 +14,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/nodeproblem"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // A leader has every committed entry, unless it was elected by a node that had started from an older copy of its disk.
@@ -32,8 +32,8 @@ const (
 	droppedSuffix = ".backup"
 )
 
-func droppedProblem(paths []string) nodeproblem.Problem {
-	return nodeproblem.Kind{Code: "committed_changes_dropped", Critical: true}.With(
+func droppedProblem(paths []string) protocol.NodeProblem {
+	return protocol.ProblemKind{Code: "committed_changes_dropped", Critical: true}.With(
 		"had to drop committed changes that the leader lacks, because another node went back to an older disk; "+
 			"the former state is in "+strings.Join(paths, ", "),
 		"check the pairs, repeat the lost changes or restore that backup, then move it out of the data directory: "+
@@ -199,12 +199,12 @@ func discardDiverged(dir string, stores *Stores, ids *identityStore) error {
 		err = errors.Join(err, os.Rename(path, path+unfinishedSuffix))
 	}
 	if err == nil {
-		err = errors.Join(safefile.SyncDir(snapshots), removeAll(snapshots, "*"+unfinishedSuffix))
+		err = errors.Join(filesys.SyncDir(snapshots), removeAll(snapshots, "*"+unfinishedSuffix))
 	}
 	if err != nil {
 		return err
 	}
-	if err := safefile.Remove(filepath.Join(dir, commitFile)); err != nil {
+	if err := filesys.Remove(filepath.Join(dir, commitFile)); err != nil {
 		return err
 	}
 	_, err = ids.update(func(id *identity) bool {

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // A leader stays when all messages are delayed, as on overloaded machines. Another leader would be just as slow.

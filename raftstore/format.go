@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/resolver"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 )
 
 // The format file records the directory's format version, so that after a downgrade the older program refuses a
@@ -61,7 +61,7 @@ func checkFormat(dir string, insecure bool) error {
 // mustBeEmpty creates the directory if necessary, and fails if it is not empty. It ignores the entries that a
 // file system keeps at its root, and a partly written format file.
 func mustBeEmpty(dir string) error {
-	if err := safefile.MkdirAll(dir); err != nil {
+	if err := filesys.MkdirAll(dir); err != nil {
 		return fmt.Errorf("create the data directory: %w", withRemedy(err))
 	}
 	entries, err := os.ReadDir(dir)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 )
 
 // listMachine is the state machine of these tests. It keeps every entry, in order.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 )
 
 // newSupervisedGroup starts a group whose nodes run Supervise, as those of a witness do.

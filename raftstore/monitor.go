@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/nodeproblem"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const (
@@ -57,11 +57,11 @@ func (s *Store) startMonitor(o Options, bolt *boltStore) {
 }
 
 // Problems returns what this node has found wrong with its disk and its log. It does not block.
-func (s *Store) Problems() []nodeproblem.Problem {
+func (s *Store) Problems() []protocol.NodeProblem {
 	if s.monitor == nil {
 		return nil
 	}
-	var problems []nodeproblem.Problem
+	var problems []protocol.NodeProblem
 	if paths := s.network.commits.copies.Load(); paths != nil && len(*paths) > 0 {
 		problems = append(problems, droppedProblem(*paths))
 	}
@@ -146,7 +146,7 @@ func (m *monitor) measureDisk() bool {
 func (m *monitor) checkFiles() error {
 	path := filepath.Join(m.dir, logFile)
 	switch current, err := os.Stat(path); {
-	case isMissing(err) && m.ownsDirectory() && safefile.Exists(filepath.Join(m.dir, snapshotDir)):
+	case isMissing(err) && m.ownsDirectory() && filesys.MayExist(filepath.Join(m.dir, snapshotDir)):
 		return fmt.Errorf("%s: %w", path, errReplaced)
 	case isMissing(err):
 		return errors.Join(fmt.Errorf("%s was deleted, moved or hidden by a mount while this node ran: bring the "+
@@ -168,7 +168,7 @@ func isMissing(err error) bool {
 // node at once, and a first member could otherwise found a second group before any other node has called it.
 func (m *monitor) preventFounding() error {
 	id := m.store.identity.get()
-	if id.Empty || safefile.Exists(filepath.Join(m.dir, snapshotDir)) || checkFormat(m.dir, m.insecure) != nil {
+	if id.Empty || filesys.MayExist(filepath.Join(m.dir, snapshotDir)) || checkFormat(m.dir, m.insecure) != nil {
 		return nil //nolint:nilerr // the node has no group, or refuses to start on what is left
 	}
 	id = newIdentity(id.Node, true)
@@ -251,14 +251,14 @@ func lacksSnapshot(dir string, index uint64) bool {
 		return isMissing(err)
 	}
 	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		has := func(name string) bool { return safefile.Exists(filepath.Join(dir, e.Name(), name)) }
+		has := func(name string) bool { return filesys.MayExist(filepath.Join(dir, e.Name(), name)) }
 		return snapshotIndexOf(e) >= index && has(snapshotMeta) && has(snapshotState)
 	})
 }
 
 // checkFormat writes the format file again if it is gone, because the node could not start without it.
 func (m *monitor) checkFormat() error {
-	if safefile.Exists(filepath.Join(m.dir, formatFile)) {
+	if filesys.MayExist(filepath.Join(m.dir, formatFile)) {
 		return nil
 	}
 	m.store.peers.log.Warn("the format file was deleted while this node ran; writing it again", "dir", m.dir)

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // A leader opens Raft's connections itself, so it keeps its quorum behind a firewall that lets nothing in. Followers

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Offline is the data directory of a stopped node. The node cannot start until Close.
@@ -225,5 +225,5 @@ func (s *Offline) copySnapshot(group raft.Configuration) error {
 		return err
 	}
 	old.ID, old.Configuration = sink.ID(), group
-	return safefile.SyncDir(snapshots)
+	return filesys.SyncDir(snapshots)
 }

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/resolver"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 )
 
 // A data directory may be a mount point, so its contents are replaced file by file. The new files are fully
@@ -58,7 +58,7 @@ func (r Replacement) Contents() ([]string, error) {
 
 // Interrupted reports whether a Commit is unfinished.
 func (r Replacement) Interrupted() bool {
-	return safefile.Exists(filepath.Join(r.Staging(), formatFile)) && !safefile.Exists(filepath.Join(r.Dir, formatFile))
+	return filesys.MayExist(filepath.Join(r.Staging(), formatFile)) && !filesys.MayExist(filepath.Join(r.Dir, formatFile))
 }
 
 // Begin removes the uncommitted files of an earlier attempt.
@@ -79,7 +79,7 @@ func (r Replacement) Commit(old *Offline) (kept string, err error) {
 		}
 		err = errors.Join(err, old.Close()) // from here on no node can start on the directory
 	}
-	if err == nil && safefile.Exists(leaving) {
+	if err == nil && filesys.MayExist(leaving) {
 		kept, err = r.moveAside(leaving)
 	}
 	if err == nil {
@@ -101,14 +101,14 @@ func (r Replacement) moveAside(leaving string) (string, error) {
 		return "", err
 	}
 	name := ReplacedPrefix + clock.Now().UTC().Format(fileTimeLayout)
-	for safefile.Exists(filepath.Join(r.Dir, name)) {
+	for filesys.MayExist(filepath.Join(r.Dir, name)) {
 		name += "+"
 	}
 	kept := filepath.Join(r.Dir, name)
 	if err := r.renameFile(leaving, kept); err != nil {
 		return "", err
 	}
-	return kept, safefile.SyncDir(r.Dir)
+	return kept, filesys.SyncDir(r.Dir)
 }
 
 func (r Replacement) moveIn() error {
@@ -134,7 +134,7 @@ func (r Replacement) move(from, to string, names ...string) error {
 		if err := r.renameFile(filepath.Join(from, name), filepath.Join(to, name)); err != nil {
 			return err
 		}
-		if err := errors.Join(safefile.SyncDir(to), safefile.SyncDir(from)); err != nil {
+		if err := errors.Join(filesys.SyncDir(to), filesys.SyncDir(from)); err != nil {
 			return err
 		}
 	}
@@ -160,5 +160,5 @@ func WriteFile(path string, content []byte) error {
 		_ = os.Remove(temp) // it may not exist
 		return err
 	}
-	return safefile.SyncDir(filepath.Dir(path))
+	return filesys.SyncDir(filepath.Dir(path))
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const (
@@ -82,7 +82,7 @@ func removeAll(dir, pattern string) error {
 
 // checkWritable performs the same write test as raft, but preserves the error's type.
 func checkWritable(dir string) error {
-	if err := safefile.MkdirAll(dir); err != nil {
+	if err := filesys.MkdirAll(dir); err != nil {
 		return err
 	}
 	f, err := os.CreateTemp(dir, "try")

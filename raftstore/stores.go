@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Stores holds raft's persistent state. Open creates it in a directory. Tests may supply their own, see package
@@ -52,7 +52,7 @@ func openStores(dir string, log hclog.Logger) (*Stores, error) {
 	}
 	// Sync the log's directory entry, so that the first vote cannot be lost. This must precede creating the
 	// snapshot directory, which marks that a log exists: see isFirstStart.
-	if err := safefile.SyncDir(dir); err != nil {
+	if err := filesys.SyncDir(dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("write to %s: %w", dir, withRemedy(err)), bolt.Close())
 	}
 	snapshots, err := openSnapshots(dir, log)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 )
 
 // onFiles starts a single node with its state in a directory.

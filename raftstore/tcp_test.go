@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/raftstore"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestTCP runs three nodes as in production: on sockets and files, in real time.

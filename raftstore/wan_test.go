@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/raftstore"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // farGroup starts three nodes with WideTiming and the given latency.

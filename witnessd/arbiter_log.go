@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// arbiterLog implements arbiter.Log on the Raft store.
+// arbiterLog implements leader.Log on the Raft store.
 type arbiterLog struct {
 	*raftstore.Store
 	clock     func() pair.Instant
@@ -30,7 +30,7 @@ func (l arbiterLog) Propose(ctx context.Context, entry []byte) (any, error) {
 		raftstore.ErrNotLeader, raftstore.ErrTooBusy, raftstore.ErrTooLarge, raftstore.ErrClosed,
 	} {
 		if errors.Is(err, harmless) && !errors.Is(err, raftstore.ErrOutcomeUnknown) {
-			return nil, fmt.Errorf("%w: %w", arbiter.ErrNotProposed, err)
+			return nil, fmt.Errorf("%w: %w", leader.ErrNotProposed, err)
 		}
 	}
 	return result, err

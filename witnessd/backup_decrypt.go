@@ -10,7 +10,7 @@ import (
 	encryption "filippo.io/age"
 	"filippo.io/age/armor"
 
-	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/configfile"
 )
 
 // encryptedHead starts a binary age file. The text format starts with armor.Header.
@@ -55,7 +55,7 @@ func OpenBackup(file io.Reader, keyFile string) (io.Reader, error) {
 
 // readKeys reads age identities. Its errors never quote the file's contents.
 func readKeys(name string) ([]encryption.Identity, error) {
-	text, err := textfile.Read(name)
+	text, err := configfile.Read(name)
 	if err != nil {
 		return nil, fmt.Errorf("open the key: %w", err)
 	}

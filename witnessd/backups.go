@@ -17,7 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 	"github.com/witnessd/witnessd/raftstore"
 )
 
@@ -209,7 +209,7 @@ func (b *backups) newestTime(lists ...[]time.Time) (last time.Time) {
 }
 
 func (b *backups) writeBackup(ctx context.Context, path string) error {
-	if err := safefile.MkdirAll(b.config.Dir); err != nil {
+	if err := filesys.MkdirAll(b.config.Dir); err != nil {
 		return err
 	}
 	if err := b.checkSpace(b.dataDir); err != nil { // for the Raft snapshot that the backup is made of

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/textfile"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/internal/configfile"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/authority"
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
@@ -60,11 +60,11 @@ func (s *signer) loadFiles() (*loadedCA, error) {
 	if err := identity.CheckKeyMode(s.config.Key); err != nil {
 		return nil, fmt.Errorf("CA key: %w", err)
 	}
-	cert, err := textfile.ReadRaw(s.config.Cert)
+	cert, err := configfile.ReadRaw(s.config.Cert)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA: %w", err)
 	}
-	key, err := textfile.ReadRaw(s.config.Key)
+	key, err := configfile.ReadRaw(s.config.Key)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA: %w", err)
 	}

@@ -7,14 +7,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/vote/votepb"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/internal/clustertest"
+	"github.com/witnessd/witnessd/test/fake/corosynctest"
 )
 
 // clusterNode adds a corosync node to a fake agent. The agent's lock guards edit and answer.
 type clusterNode struct {
-	*clustertest.Node
+	*corosynctest.Node
 	agent  *host
 	edit   func(*witnessv1.ClusterReport)
 	answer *witnessv1.ClusterAnswer
@@ -23,7 +23,7 @@ type clusterNode struct {
 func (h *host) serveCluster(id uint32) *clusterNode {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.cluster = &clusterNode{Node: clustertest.NewNode(id), agent: h}
+	h.cluster = &clusterNode{Node: corosynctest.NewNode(id), agent: h}
 	return h.cluster
 }
 
@@ -34,7 +34,7 @@ func (n *clusterNode) addReport(hb *witnessv1.Heartbeat) *witnessv1.Heartbeat {
 	if n.agent.answer == nil { // a host without a pair has no database either
 		hb.Pairs = nil
 	}
-	hb.Cluster = votepb.EncodeReport(n.Report())
+	hb.Cluster = wire.EncodeVoteReport(n.Report())
 	hb.Cluster.Place = []string{fmt.Sprint("room=", hb.GetCluster().GetNodeId())}
 	if n.edit != nil {
 		n.edit(hb.GetCluster())
@@ -47,7 +47,7 @@ func (n *clusterNode) takeAnswer(m *witnessv1.ClusterAnswer, sent time.Time) {
 		return
 	}
 	n.answer = m
-	a, err := votepb.DecodeAnswer(m)
+	a, err := wire.DecodeVoteAnswer(m)
 	if err != nil {
 		n.agent.w.t.Errorf("answer %v: %v", m, err)
 	}

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/place"
-	"github.com/witnessd/witnessd/internal/textfile"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/configfile"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/webhook"
@@ -24,7 +24,7 @@ import (
 type Config struct {
 	Node      string          `yaml:"node"`
 	DataDir   string          `yaml:"data_dir"`
-	Place     place.Place     `yaml:"place"`
+	Place     protocol.Place  `yaml:"place"`
 	Nodes     []NodeConfig    `yaml:"nodes"`
 	Raft      Raft            `yaml:"raft"`
 	API       Listen          `yaml:"api"`
@@ -115,7 +115,7 @@ func DefaultConfig() Config {
 
 // LoadConfig reads and checks a configuration file.
 func LoadConfig(path string) (Config, error) {
-	raw, err := textfile.Read(path)
+	raw, err := configfile.Read(path)
 	if err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}
@@ -131,7 +131,7 @@ func LoadConfig(path string) (Config, error) {
 // includes its position. Text encoding, line endings and the case of enum values do not matter.
 func ParseConfig(raw []byte) (Config, error) {
 	c := DefaultConfig()
-	err := textfile.DecodeYAML(raw, &c)
+	err := configfile.DecodeYAML(raw, &c)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return Config{}, err
 	}
@@ -142,7 +142,7 @@ func ParseConfig(raw []byte) (Config, error) {
 		c.Place = nil // an empty map and none mean the same
 	}
 	if bad := c.Validate(); len(bad) > 0 {
-		return Config{}, textfile.JoinProblems(bad)
+		return Config{}, configfile.JoinProblems(bad)
 	}
 	return c, nil
 }
@@ -153,16 +153,16 @@ func logFormats() []string { return []string{"text", "json"} }
 
 // normalizeEnums converts enum values to their canonical case: INFO becomes info.
 func (c *Config) normalizeEnums() {
-	c.Log.Level = textfile.MatchWord(c.Log.Level, logLevels()...)
-	c.Log.Format = textfile.MatchWord(c.Log.Format, logFormats()...)
-	c.Raft.Profile = textfile.MatchWord(c.Raft.Profile, slices.Collect(maps.Keys(raftProfiles()))...)
+	c.Log.Level = configfile.MatchWord(c.Log.Level, logLevels()...)
+	c.Log.Format = configfile.MatchWord(c.Log.Format, logFormats()...)
+	c.Raft.Profile = configfile.MatchWord(c.Raft.Profile, slices.Collect(maps.Keys(raftProfiles()))...)
 	var kinds []string
 	for _, kind := range ledger.FactKinds() {
 		kinds = append(kinds, string(kind))
 	}
 	for _, h := range c.Webhooks {
 		for n, kind := range h.Events {
-			h.Events[n] = textfile.MatchWord(kind, kinds...)
+			h.Events[n] = configfile.MatchWord(kind, kinds...)
 		}
 	}
 }
@@ -197,7 +197,7 @@ func (c *Config) completeWebhooks() {
 
 // Print renders the effective configuration.
 func (c Config) Print() (string, error) {
-	text, err := textfile.EncodeYAML(c)
+	text, err := configfile.EncodeYAML(c)
 	if err != nil {
 		return "", fmt.Errorf("print configuration: %w", err)
 	}
@@ -214,7 +214,7 @@ func (c Config) Validate() []string {
 	}
 	check(isNodeName(c.Node), "node (%q) must be a name of up to 63 ASCII letters, digits, '-', '_' and '.'", c.Node)
 	check(c.DataDir != "", "data_dir must name a directory")
-	if err := place.Check(c.Place.Texts()); err != nil {
+	if err := protocol.CheckPlace(c.Place.Texts()); err != nil {
 		bad = append(bad, err.Error())
 	}
 	check(isListenAddress(c.Raft.Listen), "raft.listen (%q) must be host:port or :port", c.Raft.Listen)

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/witnessd/witnessd/internal/console"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 

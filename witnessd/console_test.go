@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestReadOnlyConsole: a follower's console shows the leader's data, is read-only, and rejects other sites. It is off

@@ -13,9 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // TestDashboard has a real Prometheus scrape a leader's metrics from before and after a failover. Every dashboard
@@ -64,7 +64,7 @@ func startPrometheus(t *testing.T, texts ...string) func(string) (string, error)
 		t.Cleanup(node.Close)
 		targets = append(targets, strings.TrimPrefix(node.URL, "http://"))
 	}
-	dir, address := t.TempDir(), ports.For(t)
+	dir, address := t.TempDir(), testenv.AddressFor(t)
 	config := fmt.Sprintf("scrape_configs: [{job_name: w, scrape_interval: 100ms, scrape_timeout: 100ms, "+
 		"static_configs: [{targets: [%s]}]}]", strings.Join(targets, ", "))
 	file := filepath.Join(dir, "prometheus.yml")

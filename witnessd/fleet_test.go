@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/witnessd/witnessd/internal/teamscope"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 // TestTeamCampaigns: a team may start, see and stop exactly the campaigns that stay within its pairs.
@@ -34,7 +34,7 @@ func TestTeamCampaigns(t *testing.T) {
 		if _, err := team.ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{}); reasonOf(err) != "PERMISSION_DENIED" {
 			t.Errorf("a client of an earlier release gets %v", err)
 		}
-		ctx = teamscope.Accept(ctx)
+		ctx = wire.AcceptTeamScope(ctx)
 		schedule := func(c witnessv1.AdminServiceClient, text, reason string) string {
 			t.Helper()
 			later := &witnessv1.ScheduledOrder{At: timestamppb.New(time.Now().Add(time.Hour)), Order: &witnessv1.CampaignOrder{}}

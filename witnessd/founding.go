@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 	"github.com/witnessd/witnessd/raftstore"
 )
 
@@ -54,7 +54,7 @@ func recordFirstUse(config string) error {
 	}
 	if err == nil {
 		_, err = file.WriteString(usedText)
-		err = errors.Join(err, file.Sync(), file.Close(), safefile.SyncDir(filepath.Dir(path)))
+		err = errors.Join(err, file.Sync(), file.Close(), filesys.SyncDir(filepath.Dir(path)))
 	}
 	if err != nil {
 		return fmt.Errorf("may have been used before: %w", err)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/configfile"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -44,7 +44,7 @@ func FuzzConfig(f *testing.F) {
 		if err != nil {
 			var into witnessd.Config
 			// Our decoder reads some text that the library refuses, and then the error is about a value.
-			ours := textfile.DecodeYAML(raw, &into)
+			ours := configfile.DecodeYAML(raw, &into)
 			inText := yaml.Unmarshal(raw, &into) != nil && ours != nil && !errors.Is(ours, io.EOF)
 			if strings.TrimSpace(err.Error()) == "" || inText && !position.MatchString(err.Error()) {
 				t.Fatalf("error without a position: %v", err)

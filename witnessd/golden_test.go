@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 	"github.com/witnessd/witnessd/witnessd"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"

@@ -8,14 +8,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
 )
 
 // group implements rpc.Group on the node's Raft store.
@@ -74,7 +74,7 @@ func (g group) Read(ctx context.Context) error { return groupError(g.store.Read(
 // which could otherwise bring back a node that was removed in between.
 func (g group) AddNode(ctx context.Context, n ledger.Node) error {
 	if g.store.State() != raftstore.Leader {
-		return arbiter.ErrNotLeading
+		return leader.ErrNotLeading
 	}
 	server := raftstore.Server{ID: n.ID, Address: n.RaftAddress}
 	if err := g.store.Reach(ctx, server); err != nil {
@@ -106,8 +106,8 @@ func (g group) AddNode(ctx context.Context, n ledger.Node) error {
 		}
 	}
 	err = g.addNodeError(ctx, n, err)
-	if errors.Is(err, arbiter.ErrNotLeading) {
-		return fmt.Errorf("%w: %s", arbiter.ErrOutcomeUnknown, err.Error())
+	if errors.Is(err, leader.ErrNotLeading) {
+		return fmt.Errorf("%w: %s", leader.ErrOutcomeUnknown, err.Error())
 	}
 	return err
 }
@@ -151,7 +151,7 @@ func (g group) isRaftMember(id string) bool {
 // asked to remove itself transfers the leadership, and the next leader removes it.
 func (g group) RemoveNode(ctx context.Context, id string) error {
 	if g.store.State() != raftstore.Leader {
-		return arbiter.ErrNotLeading
+		return leader.ErrNotLeading
 	}
 	if id == g.config.Node {
 		if err := g.store.CheckRemoval(ctx, id); err != nil {
@@ -160,7 +160,7 @@ func (g group) RemoveNode(ctx context.Context, id string) error {
 		if err := g.Transfer(ctx, ""); err != nil {
 			return err
 		}
-		return arbiter.ErrNotLeading
+		return leader.ErrNotLeading
 	}
 	if err := g.store.RemoveServer(ctx, id); err != nil && !errors.Is(err, raftstore.ErrUnknownServer) {
 		return groupError(err)
@@ -205,9 +205,9 @@ func groupError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, raftstore.ErrOutcomeUnknown):
-		return fmt.Errorf("%w: %w", arbiter.ErrOutcomeUnknown, err)
+		return fmt.Errorf("%w: %w", leader.ErrOutcomeUnknown, err)
 	case errors.Is(err, raftstore.ErrNotLeader):
-		return fmt.Errorf("%w: %w", arbiter.ErrNotLeading, err)
+		return fmt.Errorf("%w: %w", leader.ErrNotLeading, err)
 	case errors.Is(err, raftstore.ErrBehind):
 		return apierr.NodeBehind(err.Error(), "wait until witnessctl status shows it caught up")
 	case errors.Is(err, raftstore.ErrNoQuorum):
@@ -215,7 +215,7 @@ func groupError(err error) error {
 	case errors.Is(err, raftstore.ErrUnreachable):
 		return apierr.SuccessorUnreachable(err.Error())
 	case errors.Is(err, raftstore.ErrTooBusy):
-		return fmt.Errorf("%w: %w", arbiter.ErrBusy, err)
+		return fmt.Errorf("%w: %w", leader.ErrBusy, err)
 	default:
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 
 	statusview "github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 )
 
 func TestNodes(t *testing.T) {

@@ -8,10 +8,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/witnessd/witnessd/internal/logqueue"
-	"github.com/witnessd/witnessd/internal/nodeproblem"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/sys/logqueue"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/witnessd/internal/progress"
 )
 
 // health is what a node knows about its own work.
@@ -26,13 +25,13 @@ type health struct {
 }
 
 // healthProblems reports a stalled node and a failing log.
-func (n *Node) healthProblems() (all []nodeproblem.Problem) {
+func (n *Node) healthProblems() (all []protocol.NodeProblem) {
 	if stall := n.health.stall.Load(); stall != nil {
-		all = append(all, nodeproblem.Kind{Code: "stalled", Critical: true, Unreliable: true}.With(
+		all = append(all, protocol.ProblemKind{Code: "stalled", Critical: true, Unreliable: true}.With(
 			"makes no progress: "+(*stall).Error(), "wait for it to exit and restart, then report its log as a bug"))
 	}
 	if trouble := logqueue.Of(n.log).Trouble(); trouble != "" {
-		all = append(all, nodeproblem.Kind{Code: "log_blocked"}.With("has a log that "+trouble, logqueue.Remedy))
+		all = append(all, protocol.ProblemKind{Code: "log_blocked"}.With("has a log that "+trouble, logqueue.Remedy))
 	}
 	return all
 }
@@ -42,7 +41,7 @@ func (n *Node) healthProblems() (all []nodeproblem.Problem) {
 func (n *Node) watchProgress(ctx context.Context) {
 	var reactions sync.WaitGroup
 	defer reactions.Wait()
-	progress.Monitor{
+	progressMonitor{
 		Sample: n.sampleProgress, OnProgress: n.health.onProgress,
 		OnChange: func(stall error) {
 			n.rpc.SetStalled(stall != nil)
@@ -61,7 +60,7 @@ func (n *Node) watchProgress(ctx context.Context) {
 			})
 		},
 		OnFault: func(stall error) {
-			n.onFault(fmt.Errorf("it has made no progress for %v: %w", progress.FaultTimeout, stall))
+			n.onFault(fmt.Errorf("it has made no progress for %v: %w", FaultTimeout, stall))
 		},
 	}.Run(ctx)
 }
@@ -73,14 +72,14 @@ func (n *Node) logStall(ctx context.Context, stall error) {
 	n.log.ErrorContext(ctx, "node makes no progress", "error", stall, "goroutines", stacks.String())
 }
 
-func (n *Node) sampleProgress() progress.Sample {
+func (n *Node) sampleProgress() progressSample {
 	h, st := &n.health, n.store.Status()
 	if st.Committed != h.committed {
 		if index, err := n.store.LastCommitted(); err == nil { // an unreadable log stops the node anyway
 			h.committed, h.lastEntry = st.Committed, index
 		}
 	}
-	s := progress.Sample{
+	s := progressSample{
 		Steps: n.arbiter.Steps(), Applied: st.Applied, MustApply: st.Applied < h.lastEntry,
 		Term: st.Term, Last: st.Last, RaftBusy: n.store.Busy(),
 	}

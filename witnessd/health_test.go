@@ -16,9 +16,9 @@ import (
 
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/witnessd/witnessd/internal/logqueue"
+	"github.com/witnessd/witnessd/internal/sys/logqueue"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/internal/progress"
+	"github.com/witnessd/witnessd/witnessd"
 )
 
 // trap blocks the first goroutine that logs a message, until release is closed.
@@ -83,14 +83,14 @@ func TestStuckLeaderStepsDown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w, stuck, release, faults := stickLeader(t, "n1", "n2", "n3")
-				time.Sleep(progress.StallTimeout + time.Second)
+				time.Sleep(witnessd.StallTimeout + time.Second)
 				leader := w.waitLeader()
 				text, serving := w.healthOf(stuck)
 				if leader == stuck || serving || !strings.Contains(text, "no progress") || !w.reportsProblem(stuck, "stalled") {
 					t.Errorf("%s leads; the stuck %s says %q, serving: %v", leader, stuck, text, serving)
 				}
 				if !recovers {
-					time.Sleep(progress.FaultTimeout - progress.StallTimeout)
+					time.Sleep(witnessd.FaultTimeout - witnessd.StallTimeout)
 				}
 				close(release)
 				w.createSales(leader)
@@ -111,7 +111,7 @@ func TestStuckLeaderWithoutSuccessorExits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, _, release, faults := stickLeader(t, "n1")
 		defer close(release)
-		time.Sleep(progress.StallTimeout + time.Second)
+		time.Sleep(witnessd.StallTimeout + time.Second)
 		if len(faults) != 1 || !strings.Contains((<-faults).Error(), "nor transfer the leadership") {
 			t.Error("the node did not give up after the failed transfer")
 		}
@@ -125,19 +125,19 @@ func TestLeaderWithStuckRaftExits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, exited := &world{t: t}, new(atomic.Bool)
 		w.onFault = func(err error) {
-			if errors.Is(err, progress.ErrRaft) {
+			if errors.Is(err, witnessd.ErrRaft) {
 				exited.Store(true)
 			}
 		}
 		w.startNodes("n1", "n2", "n3")
 		leader := w.waitLeader()
-		time.Sleep(progress.FaultTimeout)
+		time.Sleep(witnessd.FaultTimeout)
 		w.disks[leader].Hang()
 		defer w.disks[leader].Resume()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, _ = w.adminClient(leader).CreatePair(ctx, salesRequest())
-		time.Sleep(progress.FaultTimeout)
+		time.Sleep(witnessd.FaultTimeout)
 		if text, serving := w.healthOf(leader); serving || !exited.Load() {
 			t.Errorf("the leader says %q, serving: %v, exited: %v", text, serving, exited.Load())
 		}
@@ -171,7 +171,7 @@ func TestBlockedLogStopsNoDecision(t *testing.T) {
 		w.createSales(leader)
 		a, _ := w.startAgent("a", leader), w.startAgent("b", leader)
 		w.untilArmed()
-		time.Sleep(progress.FaultTimeout)
+		time.Sleep(witnessd.FaultTimeout)
 		if text, _ := w.healthOf(leader); text != "ok" || w.waitLeader() != leader || !w.reportsProblem(leader, "log_blocked") {
 			t.Errorf("the leader says %q, was deposed, or does not report its log", text)
 		}

@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/admission"
-	"github.com/witnessd/witnessd/internal/logqueue"
-	"github.com/witnessd/witnessd/witnessd/internal/metrics"
+	"github.com/witnessd/witnessd/internal/identity/connlimit"
+	"github.com/witnessd/witnessd/internal/sys/logqueue"
+	"github.com/witnessd/witnessd/witnessd/metrics"
 )
 
 // httpServer returns the server for /metrics, /healthz and the optional console. /healthz returns 200 while this
@@ -28,7 +28,7 @@ func (n *Node) httpServer(m *metrics.Recorder) *http.Server {
 	if n.console != nil {
 		mux.Handle("/", n.console)
 	}
-	return admission.NewHTTPServer(mux, m.TurnedAway, n.log)
+	return connlimit.NewHTTPServer(mux, m.TurnedAway, n.log)
 }
 
 // metricSources returns the state that the node's gauges read.

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 	"github.com/witnessd/witnessd/witnessd"
 )
 

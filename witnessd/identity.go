@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
 )
 
 const (

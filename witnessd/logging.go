@@ -4,7 +4,7 @@ import (
 	"io"
 	"log/slog"
 
-	"github.com/witnessd/witnessd/internal/logqueue"
+	"github.com/witnessd/witnessd/internal/sys/logqueue"
 )
 
 // NewLogger returns a logger with the configured level and format. It writes synchronously, so a node that uses it

@@ -19,9 +19,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // scrapeMetrics reads the metrics of a node, as Prometheus does.

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/nodeproblem"
-	"github.com/witnessd/witnessd/internal/resolver"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
@@ -22,7 +22,7 @@ const nameReviewInterval = time.Second
 // election, which the loss of a name server may accompany.
 type peerNames struct {
 	*resolver.Resolver // nil on a network that the caller supplies
-	problems           atomic.Pointer[[]nodeproblem.Problem]
+	problems           atomic.Pointer[[]protocol.NodeProblem]
 }
 
 // openResolver sets the default of o.DialAPI. The caller closes n.names.
@@ -80,7 +80,7 @@ func (n *Node) trackNames(ctx context.Context) {
 
 // review records which names of the other members fail. A member's API address is that of its first entry in nodes.
 func (p *peerNames) review(self string, members []raftstore.Server, nodes []ledger.Node) {
-	var problems []nodeproblem.Problem
+	var problems []protocol.NodeProblem
 	for _, m := range members {
 		if m.ID == self {
 			continue
@@ -90,9 +90,9 @@ func (p *peerNames) review(self string, members []raftstore.Server, nodes []ledg
 			addresses = append(addresses, nodes[i].APIAddress)
 		}
 		for _, f := range p.Failures(addresses...) {
-			kind := nodeproblem.Kind{Code: "name_lookup_failing"}
+			kind := protocol.ProblemKind{Code: "name_lookup_failing"}
 			if f.NoAddress {
-				kind = nodeproblem.Kind{Code: "peer_unresolved", Unreliable: !m.Nonvoter}
+				kind = protocol.ProblemKind{Code: "peer_unresolved", Unreliable: !m.Nonvoter}
 			}
 			problems = append(problems, kind.With(f.String(), "check this node's name servers and the DNS record of "+m.ID))
 		}
@@ -100,7 +100,7 @@ func (p *peerNames) review(self string, members []raftstore.Server, nodes []ledg
 	p.problems.Store(&problems)
 }
 
-func (p *peerNames) listProblems() []nodeproblem.Problem {
+func (p *peerNames) listProblems() []protocol.NodeProblem {
 	if problems := p.problems.Load(); problems != nil {
 		return *problems
 	}

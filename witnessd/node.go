@@ -14,15 +14,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/internal/metrics"
-	"github.com/witnessd/witnessd/witnessd/internal/peercheck"
-	"github.com/witnessd/witnessd/witnessd/journal"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/metrics"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/peercheck"
 	"github.com/witnessd/witnessd/witnessd/rpc"
 	"github.com/witnessd/witnessd/witnessd/webhook"
 )
@@ -98,8 +97,8 @@ type Node struct {
 	ledger   *ledger.Ledger
 	store    *raftstore.Store
 	opened   atomic.Pointer[raftstore.Store] // store, for goroutines that start before it is set
-	arbiter  *arbiter.Arbiter
-	journal  *journal.Journal
+	arbiter  *leader.Arbiter
+	journal  *journal
 	webhooks *webhook.Sender
 	rpc      *rpc.Server
 	registry *prometheus.Registry
@@ -178,7 +177,7 @@ func (n *Node) closeListeners() error {
 }
 
 func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error) {
-	if n.journal, err = journal.New(n.log, n.registry); err != nil {
+	if n.journal, err = newJournal(n.log, n.registry); err != nil {
 		return fmt.Errorf("prepare the journal: %w", err)
 	}
 	founders, notFounding := n.config.chooseFounders()
@@ -198,7 +197,7 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 	n.problems.add(n.store.Problems)
 	n.backups, n.probe = n.newBackups(o), nodeProbe{n.identity, o.DialAPI}
 	n.openPeerChecks(o.Stream)
-	n.arbiter = arbiter.New(arbiter.Options{
+	n.arbiter = leader.New(leader.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
 			n.commitLatency.Store(int64(after))
 			recorder.Committed(after)

@@ -8,7 +8,7 @@ import (
 
 	statusview "github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 )
 
 // threeNodes returns a settled witness, its leader and its two followers.

@@ -7,13 +7,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
-	"github.com/witnessd/witnessd/witnessd/internal/peercheck"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/peercheck"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
 )
 
 // clockTransferInterval spaces the attempts of a leader with a wrong clock to hand over, each of which pauses changes.

@@ -12,9 +12,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/witnessd/witnessd/internal/identity"
 	statusview "github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 // wantSpare checks how many nodes may fail, and that the status has the given texts or, without any, no problem.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // groupOtherBits are the permission bits of group and others.
@@ -47,7 +47,7 @@ func checkOwner(dir, path string, info fs.FileInfo) error {
 
 // checkSecret refuses a secret file that other users can read or replace.
 func checkSecret(what, path string) error {
-	if err := safefile.CheckPrivateAndOwned(what, path); err != nil {
+	if err := filesys.CheckPrivateAndOwned(what, path); err != nil {
 		return fmt.Errorf("%w; replace the secret if it may have been read", err)
 	}
 	return nil

@@ -3,25 +3,25 @@ package witnessd
 import (
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/nodeproblem"
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/rpc/limits"
 )
 
 // problemSources are the parts of a node that report problems. They are added before the node runs. A source returns
 // what it already knows, and waits for no disk or network.
-type problemSources []func() []nodeproblem.Problem
+type problemSources []func() []protocol.NodeProblem
 
-func (s *problemSources) add(source func() []nodeproblem.Problem) { *s = append(*s, source) }
+func (s *problemSources) add(source func() []protocol.NodeProblem) { *s = append(*s, source) }
 
-func (s *problemSources) list() (all []nodeproblem.Problem) {
+func (s *problemSources) list() (all []protocol.NodeProblem) {
 	for _, source := range *s {
 		all = append(all, source()...)
 	}
 	return all
 }
 
-func describeProblems(problems []nodeproblem.Problem) (all []*witnessv1.NodeProblem) {
+func describeProblems(problems []protocol.NodeProblem) (all []*witnessv1.NodeProblem) {
 	text := func(s string) string { return limits.TruncateText(strings.ToValidUTF8(s, "?")) }
 	for _, p := range problems {
 		all = append(all, &witnessv1.NodeProblem{
@@ -32,8 +32,8 @@ func describeProblems(problems []nodeproblem.Problem) (all []*witnessv1.NodeProb
 }
 
 // certificateProblems reports files with which this node could not connect or start after its next restart.
-func (n *Node) certificateProblems() (problems []nodeproblem.Problem) {
-	kind := nodeproblem.Kind{Code: "certificate", Unreliable: true}
+func (n *Node) certificateProblems() (problems []protocol.NodeProblem) {
+	kind := protocol.ProblemKind{Code: "certificate", Unreliable: true}
 	const remedy = "restart no node, and correct those files (docs/guides/certificates.md)"
 	if n.identity != nil && n.identity.Unusable() != nil { // the status has the cause, as certificate_trouble
 		problems = append(problems, kind.With("has certificate files that would cut it off after a restart", remedy))

@@ -5,10 +5,10 @@ import (
 	"net"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/admission"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/connlimit"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/witnessd/internal/metrics"
+	"github.com/witnessd/witnessd/witnessd/metrics"
 )
 
 const (
@@ -29,17 +29,17 @@ const (
 // Raft allocates 256 KiB for each accepted connection before it reads anything, so only authenticated connections
 // are passed on.
 type raftListener struct {
-	*admission.Listener
+	*connlimit.Listener
 	dial     func(address string, timeout time.Duration) (net.Conn, error)
 	identity *identity.Keeper
 	nodeAt   func(address string) string // empty: not known
 }
 
 func newRaftListener(l raftstore.StreamLayer, n *Node, countRejection func(string)) *raftListener {
-	authenticated := admission.Listen(l, admission.Options{
+	authenticated := connlimit.Listen(l, connlimit.Options{
 		Identity: n.identity, Accept: identity.Only(identity.Node), Log: n.log,
 		Turned: func(string) { countRejection(metrics.RejectedRaft) },
-		Limits: admission.Limits{
+		Limits: connlimit.Limits{
 			Shake: handshakeTimeout, Chance: handshakeEvictionDelay,
 			ShakesOfOne: maxHandshakesPerAddress, Shakes: maxHandshakes,
 			OpenOf: func(identity.Identity) int { return maxConnsPerNode },

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/identity"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )

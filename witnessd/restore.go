@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"

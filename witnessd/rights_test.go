@@ -17,9 +17,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/authority"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/authority"
 	"github.com/witnessd/witnessd/witnessd"
 )
 

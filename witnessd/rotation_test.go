@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/identitytest"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 )
 
 // leaseLeft returns how long a primary's agent may still serve on its last lease, under the default policy.

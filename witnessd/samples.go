@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/samples"
+	"github.com/witnessd/witnessd/internal/console/samples"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/need"
 	"github.com/witnessd/witnessd/witnessd"
 )
 

@@ -22,12 +22,12 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/place"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	statusview "github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 	"github.com/witnessd/witnessd/witnessd"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -95,7 +95,7 @@ func (w *world) nodeConfig(id string) witnessd.Config {
 		c.Authority = w.pki.signs
 	}
 	c.Node, c.Webhooks = id, w.hooks
-	c.Place = place.Place{"site": "north", "hypervisor": "esx-" + place.Name(id[1:])}
+	c.Place = protocol.Place{"site": "north", "hypervisor": "esx-" + protocol.PlaceName(id[1:])}
 	switch id {
 	case "n1":
 		c.Place["power"] = "1"

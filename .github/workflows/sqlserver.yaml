@@ -17,7 +17,6 @@ on:
   pull_request:
     paths:
       - agent/engine/sqlserver/**
-      - internal/sqlserver/**
       - deploy/sqlserver/**
       - .github/workflows/sqlserver.yaml
       - go.mod

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
 )
 
 // reloadInterval is how soon replaced certificates and new revocations take effect.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/internal/textfile"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/internal/configfile"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/authority"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Enroll obtains this host's first certificate with a token. It writes the certificate, the key and the CA
@@ -43,17 +43,17 @@ func Enroll(ctx context.Context, c config.Config, token string) (identity.Identi
 		return who, err
 	}
 	// Write the key before the token is spent. A key without a certificate is useless.
-	if err := safefile.Replace(c.TLS.Key, secret, true); err != nil {
+	if err := filesys.Replace(c.TLS.Key, secret, true); err != nil {
 		return who, fmt.Errorf("enroll: write the key: %w; the token was not tried", err)
 	}
 	certificate, authorities, err := link.Enroll(ctx, c.Witness.Endpoints, nil, t, c.Host, request)
 	if err != nil {
-		return who, errors.Join(fmt.Errorf("enroll: %w", err), safefile.Remove(c.TLS.Key))
+		return who, errors.Join(fmt.Errorf("enroll: %w", err), filesys.Remove(c.TLS.Key))
 	}
 	if who, err = installCertificate(c, t, certificate, authorities, trusted); err != nil {
-		left := []error{safefile.Remove(c.TLS.Key), safefile.Remove(c.TLS.Cert)}
+		left := []error{filesys.Remove(c.TLS.Key), filesys.Remove(c.TLS.Cert)}
 		if !trusted {
-			left = append(left, safefile.Remove(c.TLS.CA))
+			left = append(left, filesys.Remove(c.TLS.CA))
 		}
 		return who, errors.Join(fmt.Errorf("enroll: %w; the token is used up: fix the cause, then create a new token", err),
 			errors.Join(left...))
@@ -75,7 +75,7 @@ func checkWritable(c config.Config, t identity.Token) (trusted bool, err error) 
 		return false, fmt.Errorf("the key %s already exists without a certificate, probably from an interrupted "+
 			"enrollment: remove it", c.TLS.Key)
 	}
-	raw, err := textfile.ReadRaw(c.TLS.CA)
+	raw, err := configfile.ReadRaw(c.TLS.CA)
 	trusted = err == nil
 	switch {
 	case trusted && !containsCA(raw, t):
@@ -84,12 +84,12 @@ func checkWritable(c config.Config, t identity.Token) (trusted bool, err error) 
 		return false, err
 	}
 	for _, path := range []string{c.TLS.Key, c.TLS.Cert, c.TLS.CA} {
-		if err := safefile.MakeDir(filepath.Dir(path)); err != nil {
+		if err := filesys.MakeDir(filepath.Dir(path)); err != nil {
 			return false, err
 		}
 		try := path + ".try"
-		err := safefile.Replace(try, make([]byte, probeFileSize), true)
-		if err := errors.Join(err, safefile.Remove(try), safefile.Remove(try+".new")); err != nil {
+		err := filesys.Replace(try, make([]byte, probeFileSize), true)
+		if err := errors.Join(err, filesys.Remove(try), filesys.Remove(try+".new")); err != nil {
 			return false, err
 		}
 	}
@@ -107,11 +107,11 @@ func installCertificate(
 		if !containsCA(authorities, t) {
 			return who, errors.New("the witness did not send the CA that the token names")
 		}
-		if err := safefile.Replace(c.TLS.CA, authorities, true); err != nil {
+		if err := filesys.Replace(c.TLS.CA, authorities, true); err != nil {
 			return who, fmt.Errorf("write the CA certificates: %w", err)
 		}
 	}
-	if err := safefile.Replace(c.TLS.Cert, certificate, true); err != nil {
+	if err := filesys.Replace(c.TLS.Cert, certificate, true); err != nil {
 		return who, fmt.Errorf("write the certificate: %w", err)
 	}
 	k, err := identity.Open(c.TLS, identity.Host, nil)
@@ -123,7 +123,7 @@ func installCertificate(
 
 // TrustsIssuer reports whether this host's CA file contains the CA that the token names.
 func TrustsIssuer(c config.Config, t identity.Token) bool {
-	raw, err := textfile.ReadRaw(c.TLS.CA)
+	raw, err := configfile.ReadRaw(c.TLS.CA)
 	return err == nil && containsCA(raw, t)
 }
 

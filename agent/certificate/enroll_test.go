@@ -24,11 +24,11 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/internal/identitytest"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/authority"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // fakeSigner is a node that signs certificates.

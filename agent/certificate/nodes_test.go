@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/certificate"
-	"github.com/witnessd/witnessd/internal/identitytest"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 )
 
 // An agent keeps a CA that its node needs, and drops it once the node is renewed, though its session is older than that.

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/proto/identity/authority"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/authority"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const (
@@ -85,7 +85,7 @@ func (o *Own) renewOnce(ctx context.Context) error {
 		}
 		return nil
 	}
-	if err := safefile.ReplaceIf(may, o.Config.TLS.Cert, certificate, true); err != nil {
+	if err := filesys.ReplaceIf(may, o.Config.TLS.Cert, certificate, true); err != nil {
 		return fmt.Errorf("replace the certificate: %w", err)
 	}
 	k.Reload(ctx)

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // DateFormat is for certificates' dates.

@@ -1,5 +1,5 @@
 // Package config loads and validates the agent's configuration file and supplies its defaults. It delegates
-// everything engine-specific to agent/internal/engines.
+// everything engine-specific to agent/engine/registry.
 package config
 
 import (
@@ -14,16 +14,16 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hook"
-	"github.com/witnessd/witnessd/internal/hosthealth"
-	"github.com/witnessd/witnessd/internal/place"
-	"github.com/witnessd/witnessd/internal/textfile"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/configfile"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
 
 // Config is the agent's configuration file. deploy/config/witness-agent.yaml explains every key.
 type Config struct {
 	Host     string         `yaml:"host"`
-	Place    place.Place    `yaml:"place"`
+	Place    protocol.Place `yaml:"place"`
 	StateDir string         `yaml:"state_dir"`
 	RunDir   string         `yaml:"run_dir"`
 	Witness  Witness        `yaml:"witness"`
@@ -94,7 +94,7 @@ func Default() Config {
 
 // Load reads and checks a configuration file. An unknown key is an error that names it.
 func Load(path string) (Config, error) {
-	raw, err := textfile.Read(path)
+	raw, err := configfile.Read(path)
 	if err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}
@@ -110,7 +110,7 @@ func Load(path string) (Config, error) {
 // of common editors, and ignores the case of enum values.
 func Parse(raw []byte) (Config, error) {
 	c := Default()
-	err := textfile.DecodeYAML(raw, &c)
+	err := configfile.DecodeYAML(raw, &c)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return Config{}, err
 	}
@@ -122,14 +122,14 @@ func Parse(raw []byte) (Config, error) {
 		c.Link.Advertise = c.Link.Listen
 	}
 	if bad := c.Validate(); len(bad) > 0 {
-		return Config{}, textfile.JoinProblems(bad)
+		return Config{}, configfile.JoinProblems(bad)
 	}
 	return c, nil
 }
 
 // Print renders the effective configuration, without the sections of unused engines.
 func (c Config) Print() (string, error) {
-	text, err := textfile.EncodeYAML(c)
+	text, err := configfile.EncodeYAML(c)
 	if err != nil {
 		return "", fmt.Errorf("print configuration: %w", err)
 	}
@@ -145,7 +145,7 @@ func (c Config) Validate() []string {
 		}
 	}
 	check(c.Host != "", "host must be set to this host's name in pairs")
-	if err := place.Check(c.Place.Texts()); err != nil {
+	if err := protocol.CheckPlace(c.Place.Texts()); err != nil {
 		bad = append(bad, err.Error())
 	}
 	check(filepath.IsAbs(c.StateDir), "state_dir (%q) must be an absolute path", c.StateDir)
@@ -168,7 +168,7 @@ func (c Config) Validate() []string {
 		validateHook(h, i, check)
 	}
 	for name, p := range c.Programs {
-		err := identity.CheckName("the name of a program", name)
+		err := protocol.CheckName("the name of a program", name)
 		check(err == nil, "programs: %v", err)
 		check(len(p.Command) > 0 && filepath.IsAbs(p.Command[0]) && p.Timeout >= 0,
 			"programs.%s.command must name a program by its absolute path, and timeout must not be negative", name)

@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/engine/postgres"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/pooler"
+	"github.com/witnessd/witnessd/agent/routing/pooler"
 )
 
 // The annotated example documents the defaults, so it must match them except for site-specific keys.

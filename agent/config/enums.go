@@ -3,9 +3,9 @@ package config
 import (
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine/registry"
 	"github.com/witnessd/witnessd/agent/hook"
-	"github.com/witnessd/witnessd/agent/internal/engines"
-	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/configfile"
 )
 
 // Allowed values of enum keys.
@@ -15,22 +15,22 @@ func fenceLevels() []string { return []string{FenceAuto, FenceKernel, FenceGate,
 
 // normalizeEnums converts enum values to their canonical spelling, such as INFO to info.
 func (c *Config) normalizeEnums() {
-	c.Log.Level = textfile.MatchWord(c.Log.Level, logLevels()...)
-	c.Log.Format = textfile.MatchWord(c.Log.Format, logFormats()...)
-	c.Fence.Level = textfile.MatchWord(c.Fence.Level, fenceLevels()...)
+	c.Log.Level = configfile.MatchWord(c.Log.Level, logLevels()...)
+	c.Log.Format = configfile.MatchWord(c.Log.Format, logFormats()...)
+	c.Fence.Level = configfile.MatchWord(c.Fence.Level, fenceLevels()...)
 	if strings.EqualFold(c.Fence.Level, formerFenceLevel) {
 		c.Fence.Level = FenceWatchdog
 	}
 	for _, h := range c.Hooks {
 		for n, on := range h.On {
-			h.On[n] = hook.Name(textfile.MatchWord(string(on), string(hook.Primary), string(hook.Mirror), string(hook.Fenced),
+			h.On[n] = hook.Name(configfile.MatchWord(string(on), string(hook.Primary), string(hook.Mirror), string(hook.Fenced),
 				string(hook.Replica), string(hook.Releasing)))
 		}
 	}
 	for n := range c.Instances {
 		i := &c.Instances[n]
-		i.Engine = textfile.MatchWord(i.Engine, engines.Names()...)
-		for _, spec := range engines.All(i.engineSections()) {
+		i.Engine = configfile.MatchWord(i.Engine, registry.Names()...)
+		for _, spec := range registry.All(i.engineSections()) {
 			if spec.Normalize != nil {
 				spec.Normalize()
 			}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/configfile"
 )
 
 // position matches the line and column in a decoder error.
@@ -38,7 +38,7 @@ func FuzzConfig(f *testing.F) {
 		c, err := Parse(raw)
 		if err != nil {
 			var into Config
-			ours := textfile.DecodeYAML(raw, &into)
+			ours := configfile.DecodeYAML(raw, &into)
 			inText := yaml.Unmarshal(raw, &into) != nil && ours != nil && !errors.Is(ours, io.EOF)
 			if err.Error() == "" || inText && !position.MatchString(err.Error()) {
 				t.Fatalf("error without a position: %v", err)

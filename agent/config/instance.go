@@ -13,19 +13,19 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/demo"
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/engine/postgres"
+	"github.com/witnessd/witnessd/agent/engine/registry"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/engines"
-	"github.com/witnessd/witnessd/agent/pooler"
+	"github.com/witnessd/witnessd/agent/routing/pooler"
 )
 
 // Values of Instance.Engine.
 const (
-	EnginePostgres  = engines.Postgres
-	EngineMariaDB   = engines.MariaDB
-	EngineMirroring = engines.Mirroring
-	EngineGroup     = engines.Group
-	EngineRescue    = engines.Rescue
-	EngineDemo      = engines.Demo
+	EnginePostgres  = registry.Postgres
+	EngineMariaDB   = registry.MariaDB
+	EngineMirroring = registry.Mirroring
+	EngineGroup     = registry.Group
+	EngineRescue    = registry.Rescue
+	EngineDemo      = registry.Demo
 )
 
 // Instance is one database instance on this host. Only its engine's section is used. The three SQL Server engines share
@@ -45,19 +45,19 @@ type Instance struct {
 	AcceptedDifferences []string `yaml:"accepted_differences"`
 }
 
-func (i *Instance) engineSections() engines.Sections {
-	return engines.Sections{Postgres: &i.Postgres, MariaDB: &i.MariaDB, SQLServer: &i.SQLServer, Demo: &i.Demo}
+func (i *Instance) engineSections() registry.Sections {
+	return registry.Sections{Postgres: &i.Postgres, MariaDB: &i.MariaDB, SQLServer: &i.SQLServer, Demo: &i.Demo}
 }
 
 // Spec returns the registry entry of the instance's engine, bound to a copy of its configuration. It is zero for an
 // unknown engine.
-func (i Instance) Spec() engines.Spec { return engines.Lookup(i.Engine, i.engineSections()) }
+func (i Instance) Spec() registry.Spec { return registry.Lookup(i.Engine, i.engineSections()) }
 
 // UnmarshalYAML fills in the engines' defaults before the file's own values.
 func (i *Instance) UnmarshalYAML(decode func(any) error) error {
 	type plain Instance
 	v := Instance{Gate: DefaultGate(), PgBouncer: pooler.Default()}
-	for _, spec := range engines.All(v.engineSections()) {
+	for _, spec := range registry.All(v.engineSections()) {
 		spec.SetDefaults()
 	}
 	if err := decode((*plain)(&v)); err != nil {
@@ -95,9 +95,9 @@ func (i Instance) validate() error {
 	}
 	var err error
 	if spec.Name == "" {
-		err = fmt.Errorf("engine (%q) must be one of %s", i.Engine, strings.Join(engines.Names(), ", "))
+		err = fmt.Errorf("engine (%q) must be one of %s", i.Engine, strings.Join(registry.Names(), ", "))
 	}
-	for _, other := range engines.All(i.engineSections()) {
+	for _, other := range registry.All(i.engineSections()) {
 		if other.Section == other.Name && other.Listen != "" && spec.Listen == "" {
 			return errors.Join(err,
 				fmt.Errorf("the section is called %s, and the engine %s: both must have the same name", other.Section, i.Engine))
@@ -156,7 +156,7 @@ func (i Instance) Watched() bool { return i.Spec().WatchOnly }
 // unless it is empty, is the absolute path of a data directory that may be outside the usual locations.
 func DiscoverAlsoIn(dataDir string) ([]Instance, error) {
 	var found []Instance
-	for _, spec := range engines.All(new(Instance).engineSections()) {
+	for _, spec := range registry.All(new(Instance).engineSections()) {
 		if spec.Setup == nil {
 			continue
 		}
@@ -174,4 +174,4 @@ func DiscoverAlsoIn(dataDir string) ([]Instance, error) {
 }
 
 // Examples returns the annotated example configurations, by the name of their engine section.
-func Examples() map[string]string { return engines.Examples() }
+func Examples() map[string]string { return registry.Examples() }

@@ -3,7 +3,7 @@ package config
 import (
 	"errors"
 
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // RestrictPermissions ensures that other users cannot read or write the agent's files, because its epoch files and
@@ -20,7 +20,7 @@ func (c Config) ExposedFiles() (open []string, err error) { return c.checkPermis
 // checkPermissions finds files that other users can access. With fix, it restricts those that it safely can.
 func (c Config) checkPermissions(fix bool) (open []string, err error) {
 	for _, dir := range [][2]string{{"state_dir", c.StateDir}, {"run_dir", c.RunDir}} {
-		found, bad := safefile.RestrictDir(dir[0], dir[1], fix)
+		found, bad := filesys.RestrictDir(dir[0], dir[1], fix)
 		open, err = append(open, found...), errors.Join(err, bad)
 	}
 	for _, i := range c.Instances {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/vip"
+	"github.com/witnessd/witnessd/agent/routing/vip"
 )
 
 // checkAddresses reports where an instance's virtual addresses are, and whether this host could take them.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/internal/identitytest"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 )
 
 // The host's certificate expires with its CA, so advice to renew it would be wrong.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/internal/identitytest"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 )
 
 // TestCertificate: a problem that blocks the next start is an error, and one that will block a later start is a

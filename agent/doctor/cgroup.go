@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/internal/systemd"
+	"github.com/witnessd/witnessd/internal/sys/systemd"
 )
 
 // checkCgroups checks that a busy database cannot starve the agent. It finds nothing unless systemd runs the agent.

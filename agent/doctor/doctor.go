@@ -17,11 +17,11 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/state"
-	"github.com/witnessd/witnessd/internal/resolver"
-	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 )
 
 // Finding is the outcome of one check.
@@ -93,11 +93,11 @@ type host struct {
 // checkDir writes and syncs a file, because an agent that cannot do that fences its databases.
 func checkDir(what, dir string) Finding {
 	f := Finding{Check: what, Result: Good, Detail: dir + " is writable"}
-	if err := safefile.MkdirAll(dir); err != nil {
+	if err := filesys.MkdirAll(dir); err != nil {
 		return f.withError(err, "create it, owned by the agent's user (root)")
 	}
 	path := filepath.Join(dir, fmt.Sprintf(".doctor-%d", os.Getpid()))
-	err := safefile.Replace(path, []byte("doctor\n"), true)
+	err := filesys.Replace(path, []byte("doctor\n"), true)
 	if err = errors.Join(err, os.Remove(path)); err != nil {
 		return f.withError(err, "run this as the agent's user (root), and check the disk")
 	}
@@ -150,7 +150,7 @@ func checkPermissions(c config.Config) Finding {
 	case err != nil:
 		return f.withError(err, "fix this error; until then the agent cannot start")
 	case len(open) > 0:
-		return f.withWarning("accessible to other users: "+strings.Join(open, ", "), safefile.PermissionRemedy)
+		return f.withWarning("accessible to other users: "+strings.Join(open, ", "), filesys.PermissionRemedy)
 	}
 	return f
 }
@@ -175,7 +175,7 @@ func (h host) checkEpochFiles() []Finding {
 }
 
 // describeReplicas continues the description of an epoch file. It is empty for a pair without replicas.
-func describeReplicas(file hold.File) string {
+func describeReplicas(file lease.File) string {
 	var replicas []string
 	for _, h := range file.Hosts.All() {
 		switch {

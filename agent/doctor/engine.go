@@ -9,10 +9,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/internal/routing"
 	"github.com/witnessd/witnessd/agent/link/partner"
-	"github.com/witnessd/witnessd/internal/resolver"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/agent/routing"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 )
 
 // examineTimeout bounds the examination of one instance: a hanging database must not hang the doctor.

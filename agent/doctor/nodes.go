@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
 )
 
 // checkNodes contacts the configured witness nodes and those that the agent has learned.

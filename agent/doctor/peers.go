@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/certificate"
-	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 // peerTimeout bounds the handshake and the response of a node or a partner.
@@ -72,7 +72,7 @@ func checkPeer(ctx context.Context, what, address string, who *identity.Keeper, 
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	if who == nil {
-		conn, err := dial.Context(ctx, "tcp", address)
+		conn, err := socket.Dial(ctx, "tcp", address)
 		if err != nil {
 			return f.withWarning(engine.OneLine(err.Error()), remedyStart)
 		}

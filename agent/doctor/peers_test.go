@@ -11,10 +11,10 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/state"
-	"github.com/witnessd/witnessd/internal/identitytest"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 )
 
 // startHealthServer starts a health server on loopback, like a node's or an agent's. A nil Keeper means --insecure.
@@ -104,7 +104,7 @@ func TestDoctorGreetsOthers(t *testing.T) {
 				h.config.Witness.Endpoints = []string{tt.node}
 			}
 			if tt.partner != "" {
-				file := hold.File{Pair: "p-1", Name: "sales", Peer: hold.Peer{Host: "db2", LinkAddress: tt.partner}}
+				file := lease.File{Pair: "p-1", Name: "sales", Peer: lease.Peer{Host: "db2", LinkAddress: tt.partner}}
 				if err := h.store.Epoch("main").Save(file); err != nil {
 					t.Fatal(err)
 				}

@@ -11,9 +11,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/internal/pgbouncer"
-	"github.com/witnessd/witnessd/agent/pooler"
-	"github.com/witnessd/witnessd/internal/clientconfig"
+	"github.com/witnessd/witnessd/agent/routing/pooler"
+	"github.com/witnessd/witnessd/internal/view/clientconfig"
 )
 
 const poolerRemedy = "use the settings from witnessctl pair client-config NAME pgbouncer"
@@ -32,10 +31,10 @@ func (h host) checkPooler(ctx context.Context, i config.Instance, console string
 	defer cancel()
 	address := pooler.ConsoleAddress(console)
 	f := Finding{Check: "PgBouncer of " + i.Name, Result: Good, Detail: "answers at " + address}
-	var settings pgbouncer.Settings
+	var settings pooler.Settings
 	err := i.PgBouncer.Check(ctx, console)
 	if err == nil {
-		settings, err = pgbouncer.ReadSettings(ctx, console, i.PgBouncer.Databases)
+		settings, err = pooler.ReadSettings(ctx, console, i.PgBouncer.Databases)
 	}
 	if err != nil {
 		effect := "disconnects its clients"
@@ -57,7 +56,7 @@ func (h host) checkPooler(ctx context.Context, i config.Instance, console string
 	return append([]Finding{f}, found...)
 }
 
-func checkPoolMode(d pgbouncer.Database) Finding {
+func checkPoolMode(d pooler.Database) Finding {
 	f := Finding{Check: "PgBouncer mode", Result: Good, Detail: d.Name + " has pool_mode " + d.PoolMode}
 	if d.PoolMode != "transaction" && d.PoolMode != "statement" {
 		return f.withWarning(f.Detail+", so it cannot drain while a client is connected",
@@ -111,7 +110,7 @@ func checkPoolerTimeouts(settings map[string]string, lease time.Duration, i conf
 }
 
 // checkPoolerTarget checks that a database entry follows the primary. Each host looks for its own gate in a list.
-func checkPoolerTarget(ctx context.Context, i config.Instance, d pgbouncer.Database) Finding {
+func checkPoolerTarget(ctx context.Context, i config.Instance, d pooler.Database) Finding {
 	f := Finding{Check: "PgBouncer target", Result: Good,
 		Detail: fmt.Sprintf("%s points to %s port %s", d.Name, strings.Join(d.Hosts, ","), d.Port)}
 	_, databasePort, _ := net.SplitHostPort(i.Listen())

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/internal/pgbouncer"
-	"github.com/witnessd/witnessd/internal/clientconfig"
-	"github.com/witnessd/witnessd/internal/timing"
+	"github.com/witnessd/witnessd/agent/routing/pooler"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
+	"github.com/witnessd/witnessd/internal/view/clientconfig"
 )
 
 func TestPoolerTimeouts(t *testing.T) {
@@ -37,7 +37,7 @@ func TestPoolerTimeouts(t *testing.T) {
 
 func TestPoolerModeAndTarget(t *testing.T) {
 	for mode, want := range map[string]Result{"transaction": Good, "session": Weak, "": Weak} {
-		if f := checkPoolMode(pgbouncer.Database{PoolMode: mode}); f.Result != want {
+		if f := checkPoolMode(pooler.Database{PoolMode: mode}); f.Result != want {
 			t.Errorf("got %+v, want %s", f, want)
 		}
 	}
@@ -48,7 +48,7 @@ func TestPoolerModeAndTarget(t *testing.T) {
 		"203.0.113.1,203.0.113.2 5432": Weak, "203.0.113.2,203.0.113.3 6432": Weak,
 	} {
 		hosts, port, _ := strings.Cut(target, " ")
-		if f := checkPoolerTarget(t.Context(), i, pgbouncer.Database{Hosts: strings.Split(hosts, ","), Port: port}); f.Result != want {
+		if f := checkPoolerTarget(t.Context(), i, pooler.Database{Hosts: strings.Split(hosts, ","), Port: port}); f.Result != want {
 			t.Errorf("got %+v, want %s", f, want)
 		}
 	}

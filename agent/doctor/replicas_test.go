@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/state"
 )
 
@@ -14,10 +14,10 @@ func TestAllHostsOfAPairAreChecked(t *testing.T) {
 	h := host{
 		config: config.Config{Host: "c", Instances: []config.Instance{{Name: "main"}}}, store: state.In(t.TempDir(), ""),
 	}
-	peer := func(name string) hold.Peer { return hold.Peer{Host: name, LinkAddress: name + ":1"} }
-	err := h.store.Epoch("main").Save(hold.File{
+	peer := func(name string) lease.Peer { return lease.Peer{Host: name, LinkAddress: name + ":1"} }
+	err := h.store.Epoch("main").Save(lease.File{
 		Name: "sales", Epoch: 2, Primary: "a", Mirror: "b", Peer: peer("a"),
-		Hosts: &hold.Roster{
+		Hosts: &lease.Roster{
 			{Peer: peer("a")}, {Peer: peer("b")}, {Peer: peer("c"), Spare: true}, {Peer: peer("d"), Delay: time.Minute},
 		},
 	})

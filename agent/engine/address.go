@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // CheckAddress validates a configured host:port. The host may be empty.
@@ -30,9 +30,9 @@ func IsWildcardHost(host string) bool {
 
 // ParseSession reads a client's HOST:PORT as a database shows it, without brackets around an IPv6 address. ok is false
 // if there is no port, as for a Unix socket.
-func ParseSession(client string) (s hold.Session, ok bool) {
+func ParseSession(client string) (s lease.Session, ok bool) {
 	host, digits, _ := strings.CutLast(client, ":")
 	port, err := strconv.ParseUint(digits, 10, 16)
 	address, _ := netip.ParseAddr(host) // zero for a host name
-	return hold.Session{Addr: address.Unmap().WithZone(""), Port: uint16(port)}, err == nil
+	return lease.Session{Addr: address.Unmap().WithZone(""), Port: uint16(port)}, err == nil
 }

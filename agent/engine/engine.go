@@ -1,8 +1,8 @@
 // Package engine defines what the agent needs from a database engine: report its state, replicate from a partner,
 // become primary, make commits wait for the mirror, hand over, and fence. The implementations are in the
-// subdirectories; agent/internal/engines explains how to add one.
+// subdirectories; agent/engine/registry explains how to add one.
 //
-// An engine makes no decisions. agent/hold decides whether a host may accept writes. However an instance is
+// An engine makes no decisions. agent/lease decides whether a host may accept writes. However an instance is
 // started (by the agent, the operating system or a user), it comes up read-only (rule R10).
 //
 // [Engine.Fence], [Engine.Observe], [Engine.Exits], [Engine.Kind] and [Engine.Address] may be called at any time,
@@ -16,29 +16,29 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/hosthealth"
-	"github.com/witnessd/witnessd/internal/lineage"
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // Instance state that is shared with package hold.
 type (
 	// Role is the instance's replication role.
-	Role = hold.Role
+	Role = lease.Role
 	// Commits is how a primary treats a commit.
-	Commits = hold.Commits
+	Commits = lease.Commits
 )
 
 // The roles of an instance, and the ways a primary treats a commit.
 const (
-	RoleNone    = hold.RoleNone    // not running, or not known
-	RolePrimary = hold.RolePrimary // accepts writes, though commits may wait
-	RoleMirror  = hold.RoleMirror  // replicates or waits for a primary; rejects writes
+	RoleNone    = lease.RoleNone    // not running, or not known
+	RolePrimary = lease.RolePrimary // accepts writes, though commits may wait
+	RoleMirror  = lease.RoleMirror  // replicates or waits for a primary; rejects writes
 
-	CommitsUnknown = hold.CommitsUnknown // not a primary, or not yet verified in this run of the process
-	CommitsHeld    = hold.CommitsHeld    // verified: a commit is acknowledged only when the mirror has it on disk
-	CommitsAlone   = hold.CommitsAlone   // commits do not wait for the mirror
+	CommitsUnknown = lease.CommitsUnknown // not a primary, or not yet verified in this run of the process
+	CommitsHeld    = lease.CommitsHeld    // verified: a commit is acknowledged only when the mirror has it on disk
+	CommitsAlone   = lease.CommitsAlone   // commits do not wait for the mirror
 )
 
 // Position is a position in the WAL, binlog or equivalent. Offsets are comparable only within one timeline.
@@ -76,7 +76,7 @@ type MirrorStatus struct {
 	// does not measure it, or if there was no recent commit.
 	CommitWait time.Duration
 	// Waiting are the TCP clients whose commit waits for the mirror, also behind another's (rule R30).
-	Waiting []hold.Waiter
+	Waiting []lease.Waiter
 	// CanceledWaits is true while the mirror may lack a commit whose wait for it was canceled. CanceledOffset, on the last
 	// branch of [State.History], then includes those commits even if History lags; 0: History includes them.
 	CanceledWaits  bool
@@ -142,11 +142,11 @@ type State struct {
 	UpgradePending bool
 
 	// Shown is displayed to users unchanged.
-	hold.Shown
+	lease.Shown
 }
 
 // DatabaseState is the state of one database, in its engine's terms.
-type DatabaseState = hold.Database
+type DatabaseState = lease.Database
 
 // Peer is the other host's instance of the same pair.
 type Peer struct {
@@ -176,7 +176,7 @@ type Peer struct {
 	// cause if that takes too long. Clients could not write until the mirror has applied everything.
 	Switchover bool
 	// OnCheckpoint, if not nil, receives the progress of the checkpoints before a handover, and zero when they end.
-	OnCheckpoint func(task.Checkpoint)
+	OnCheckpoint func(protocol.TaskCheckpoint)
 
 	// KeepReleased tells Promote that the running primary only gets another mirror. Commits should not wait for any
 	// host afterwards, and no client should notice. An engine that ignores it pauses commits until ReleaseCommits.

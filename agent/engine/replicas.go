@@ -3,7 +3,7 @@ package engine
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // Replicator is an engine that supports replicas and strict pairs. It reports its capacity in State.MaxReplicas.
@@ -26,11 +26,11 @@ type Topology struct {
 
 // Host is one host of a [Topology].
 type Host struct {
-	hold.Peer
+	lease.Peer
 	Delay time.Duration // as in Peer
 	// Reported is the database's state in the latest message that this host's agent sent in the topology's epoch; nil:
 	// none has arrived. A primary exchanges messages with all hosts, and other hosts only with the primary.
-	Reported *hold.Observation
+	Reported *lease.Observation
 }
 
 // Divergence describes commits that only this copy had when it rejoined.

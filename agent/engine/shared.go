@@ -1,6 +1,10 @@
 package engine
 
-import "context"
+import (
+	"context"
+
+	"github.com/witnessd/witnessd/internal/protocol"
+)
 
 // Setting is a database setting, in its engine's syntax.
 type Setting struct{ Name, Value string }
@@ -38,4 +42,11 @@ type Sharing interface {
 	// load code, name files or are managed by the agent.
 	Apply(ctx context.Context, want *Shared) (SharedState, error)
 	Close()
+}
+
+// SettingsChecker is implemented by a [Sharing] that supports dry runs.
+type SettingsChecker interface {
+	// Check predicts what Apply would refuse, and changes neither a file nor the running server. The caller sets the
+	// result's ID. An error means that nothing is known.
+	Check(ctx context.Context, order protocol.SettingsOrder) (protocol.SettingsResult, error)
 }

@@ -1,17 +1,17 @@
 package engine
 
-import "github.com/witnessd/witnessd/agent/hold"
+import "github.com/witnessd/witnessd/agent/lease"
 
 type (
 	// Warning is one thing that an operator should fix.
-	Warning = hold.Warning
+	Warning = lease.Warning
 	// Severity ranks warnings.
-	Severity = hold.Severity
+	Severity = lease.Severity
 )
 
 // The severities, from the least to the most severe.
 const (
-	SeverityNotice   = hold.SeverityNotice
-	SeverityWarning  = hold.SeverityWarning
-	SeverityCritical = hold.SeverityCritical
+	SeverityNotice   = lease.SeverityNotice
+	SeverityWarning  = lease.SeverityWarning
+	SeverityCritical = lease.SeverityCritical
 )

@@ -27,8 +27,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // Level names a fencing mechanism.
@@ -50,19 +50,19 @@ var ErrEnded = errors.New("there is no valid write lease")
 
 // Fence stops service when the lease expires.
 type Fence struct {
-	ctx    context.Context           // of the process; its cancellation must not prevent stopping the database
-	clock  func() hold.Instant       // reads the boot-time clock
-	alarm  clock.Alarm[hold.Instant] // on the same clock
+	ctx    context.Context            // of the process; its cancellation must not prevent stopping the database
+	clock  func() lease.Instant       // reads the boot-time clock
+	alarm  clock.Alarm[lease.Instant] // on the same clock
 	budget time.Duration
 	stop   func(ctx context.Context) error
 	onEnd  func(why string, err error)
 
 	mu          sync.Mutex
-	until       hold.Instant
+	until       lease.Instant
 	endless     bool
 	armed       bool                    // clients may be connected
 	stopPending bool                    // stop has failed and must be retried
-	wakeAt      hold.Instant            // the goroutine's next scheduled wakeup
+	wakeAt      lease.Instant           // the goroutine's next scheduled wakeup
 	cancelWork  context.CancelCauseFunc // cancels the work that Within runs
 	stops       chan struct{}           // one token per running call of stop
 	wake        chan struct{}
@@ -73,7 +73,7 @@ type Fence struct {
 // New starts a fence that calls stop, which must stop service within budget. The alarm must use the given clock,
 // and the fence takes ownership of it. onEnd is called on the fence's goroutine after each lease expiry, once
 // stop has returned. It must not block.
-func New(ctx context.Context, clock func() hold.Instant, alarm clock.Alarm[hold.Instant], budget time.Duration,
+func New(ctx context.Context, clock func() lease.Instant, alarm clock.Alarm[lease.Instant], budget time.Duration,
 	stop func(context.Context) error, onEnd func(why string, err error),
 ) *Fence {
 	f := &Fence{
@@ -86,7 +86,7 @@ func New(ctx context.Context, clock func() hold.Instant, alarm clock.Alarm[hold.
 
 // Renew admits clients until the given instant, or indefinitely if endless is set. After Shut, only a later Renew
 // admits them again.
-func (f *Fence) Renew(until hold.Instant, endless bool) {
+func (f *Fence) Renew(until lease.Instant, endless bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.until, f.endless, f.armed, f.stopPending = until, endless, true, false
@@ -225,7 +225,7 @@ func (f *Fence) hasExpired() bool {
 }
 
 // nextWakeup returns when the goroutine must next run. A renewal that extends the lease need not wake it.
-func (f *Fence) nextWakeup() hold.Instant {
+func (f *Fence) nextWakeup() lease.Instant {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
@@ -234,7 +234,7 @@ func (f *Fence) nextWakeup() hold.Instant {
 	case f.armed && !f.endless:
 		f.wakeAt = f.until
 	default:
-		f.wakeAt = hold.Never
+		f.wakeAt = lease.Never
 	}
 	return f.wakeAt
 }

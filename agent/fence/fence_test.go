@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 const budget = 190 * time.Millisecond
@@ -34,7 +34,7 @@ func newFixture(t *testing.T, stop func(ctx context.Context) error) *fixture {
 	return b
 }
 
-func (b *fixture) now() hold.Instant { return hold.Instant(time.Since(b.start)) + 1 }
+func (b *fixture) now() lease.Instant { return lease.Instant(time.Since(b.start)) + 1 }
 
 func stopSucceeds(context.Context) error { return nil }
 
@@ -45,7 +45,7 @@ func TestEndsAtTheInstant(t *testing.T) {
 		until := b.now().Add(2700 * time.Millisecond)
 		b.Renew(until, false)
 		time.Sleep(5 * time.Second)
-		if b.stops.Load() != 1 || hold.Instant(b.last.Load()) != until || b.ended.Load() != 1 {
+		if b.stops.Load() != 1 || lease.Instant(b.last.Load()) != until || b.ended.Load() != 1 {
 			t.Errorf("stopped %d times, last at %v, notified %d times; want once at %v",
 				b.stops.Load(), b.last.Load(), b.ended.Load(), until)
 		}
@@ -87,8 +87,8 @@ func TestWithin(t *testing.T) {
 
 // A lease may expire on the clock just before the timer fires, especially after the process was paused.
 func TestWithinChecksTheClock(t *testing.T) {
-	now := hold.Instant(100)
-	f := &Fence{clock: func() hold.Instant { return now }, armed: true, until: 100}
+	now := lease.Instant(100)
+	f := &Fence{clock: func() lease.Instant { return now }, armed: true, until: 100}
 	err := f.Within(t.Context(), func(context.Context) error { t.Error("begun"); return nil })
 	if !errors.Is(err, ErrEnded) {
 		t.Error(err)

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // LevelKernel closes the database's port in the kernel's packet filter. Traffic is allowed by a set element with
@@ -41,7 +41,7 @@ type Service struct {
 
 // Right is a write lease: clients are admitted until it expires. The zero value admits none.
 type Right struct {
-	Until   hold.Instant
+	Until   lease.Instant
 	Endless bool
 }
 
@@ -57,9 +57,9 @@ type StartService struct {
 
 // KernelOptions configure a Kernel. Table and Clock are required.
 type KernelOptions struct {
-	Table  string                    // inet family, exclusive to this agent
-	Clock  func() hold.Instant       // reads the boot-time clock
-	Alarm  clock.Alarm[hold.Instant] // on Clock, stopped by the Kernel; nil: a polling alarm
+	Table  string                     // inet family, exclusive to this agent
+	Clock  func() lease.Instant       // reads the boot-time clock
+	Alarm  clock.Alarm[lease.Instant] // on Clock, stopped by the Kernel; nil: a polling alarm
 	Logger *slog.Logger
 	// Services are the instances to fence. Rules of unknown instances stay, because opening their ports would be
 	// unsafe. Those ports are closed or close on expiry; LetGo removes the rules.
@@ -94,9 +94,9 @@ type ruleset interface {
 	destroySockets(s Service) error
 	// withholdSessions destroys the discarded connections, and drops the data for exactly the withheld ones and those
 	// that it could not destroy. It returns the latter.
-	withholdSessions(s Service, withheld, discarded hold.Sessions) (hold.Sessions, error)
+	withholdSessions(s Service, withheld, discarded lease.Sessions) (lease.Sessions, error)
 	// listWithheldSessions returns the connections whose data is dropped.
-	listWithheldSessions(s Service) (hold.Sessions, error)
+	listWithheldSessions(s Service) (lease.Sessions, error)
 	// checkIntact returns errLost if the rules differ from those that installRules created.
 	checkIntact() error
 	// changes signals any change of the rules, including the fence's own.
@@ -145,7 +145,7 @@ var (
 
 const (
 	// tokenLife bounds how late an opening may take effect after its clock was read, whatever stops the process
-	// or delays the kernel. An element may outlive its lease by as much, so it must fit into hold.FenceTime
+	// or delays the kernel. An element may outlive its lease by as much, so it must fit into lease.FenceTime
 	// with room for the kernel's own work.
 	tokenLife = 100 * time.Millisecond
 	// shortestOpening is the minimum element timeout. The kernel rounds down to ticks (10 ms at most), and treats
@@ -177,12 +177,12 @@ type target struct {
 	sessions  withheldSessions
 }
 
-func (w *target) isLive(now hold.Instant) bool {
+func (w *target) isLive(now lease.Instant) bool {
 	return !w.withheld.discarding && (w.right.Endless || w.right.Until > now)
 }
 
 // stateAt returns the desired state at an instant. A nearly expired lease counts as expired: see shortestOpening.
-func (w *target) stateAt(now hold.Instant) state {
+func (w *target) stateAt(now lease.Instant) state {
 	if w.withheld.discarding {
 		return state{service: w.service, fresh: w.fresh, timed: true}
 	}
@@ -218,8 +218,8 @@ type Kernel struct {
 	generation   uint64            // counts changes of the services
 	installed    uint64            // the installed generation
 	err          error             // of the latest pass
-	failingSince hold.Instant      // when the failures began
-	busySince    hold.Instant      // start of the current pass; 0: none
+	failingSince lease.Instant     // when the failures began
+	busySince    lease.Instant     // start of the current pass; 0: none
 	stats        KernelStats
 	passDone     chan struct{} // closed at the end of a pass
 
@@ -227,10 +227,10 @@ type Kernel struct {
 	done  chan struct{}
 	ended sync.WaitGroup
 
-	checked hold.Instant // owned by run
-	recheck bool         // owned by run: check the rules in the next pass
-	lost    bool         // owned by run: the rules were changed externally and are not restored yet
-	warned  bool         // owned by run: a persistent failure was logged
+	checked lease.Instant // owned by run
+	recheck bool          // owned by run: check the rules in the next pass
+	lost    bool          // owned by run: the rules were changed externally and are not restored yet
+	warned  bool          // owned by run: a persistent failure was logged
 }
 
 // Shown is the state of one instance, read from the kernel.
@@ -316,7 +316,7 @@ func (k *Kernel) Guard(s Service, r Right) error {
 func (k *Kernel) Open(name string, r Right) { _, _ = k.requestState(name, r, false) }
 
 // OpenForReads admits a mirror's readers until the given instant, replacing any earlier Open. It does not block.
-func (k *Kernel) OpenForReads(name string, until hold.Instant) {
+func (k *Kernel) OpenForReads(name string, until lease.Instant) {
 	_, _ = k.requestState(name, Right{Until: until}, true)
 }
 
@@ -399,16 +399,16 @@ func (k *Kernel) LetGo(name string) error {
 }
 
 // Healthy returns an error if the rules may differ from the desired state. It ignores failures shorter than
-// hold.FenceTime.
+// lease.FenceTime.
 func (k *Kernel) Healthy() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.o.Clock()
-	if k.err == nil && k.busySince != 0 && now.Sub(k.busySince) >= hold.FenceTime {
+	if k.err == nil && k.busySince != 0 && now.Sub(k.busySince) >= lease.FenceTime {
 		return fmt.Errorf("the kernel has not answered for %v; another program may be changing a large ruleset",
 			now.Sub(k.busySince).Round(time.Millisecond))
 	}
-	if k.err != nil && now.Sub(k.failingSince) < hold.FenceTime {
+	if k.err != nil && now.Sub(k.failingSince) < lease.FenceTime {
 		return nil
 	}
 	return k.err

@@ -8,11 +8,11 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/dial"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 // The agent must reach its own and the partner's database over TCP even while they are fenced. It marks its
-// sockets ([dial.Mark]), which needs the same privilege as changing these rules. Marked packets pass on loopback
+// sockets ([socket.Mark]), which needs the same privilege as changing these rules. Marked packets pass on loopback
 // and toward the partner. Replies have no mark, so one set tracks the connections: local ones by the client's
 // address and port, remote ones by the partner's address and the agent's port. The two cannot collide, because
 // the partner's address is never local.
@@ -70,7 +70,7 @@ func matchAgentMark() []expr.Any {
 		&expr.Bitwise{
 			SourceRegister: 1, DestRegister: 1, Len: 4, Mask: markBytes(^uint32(masqueradeBits)), Xor: markBytes(0),
 		},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: markBytes(dial.Mark &^ masqueradeBits)},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: markBytes(socket.Mark &^ masqueradeBits)},
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/test/standstill"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // childEnv makes the test binary act as an agent. Its value is "namespace lifetime step".
@@ -114,7 +114,7 @@ func TestKernelStoppedInRenewal(t *testing.T) {
 			w.host.startServer(servicePort)
 			begun := now()
 			agent := w.startChildAgent(life, strings.ReplaceAll(step, " ", "_"))
-			eventually(t, "stopped", func() bool { return standstill.Is(t, agent.Process.Pid) })
+			eventually(t, "stopped", func() bool { return testenv.IsFrozen(t, agent.Process.Pid) })
 			if step == "sent" {
 				w.openUntil(begun.Add(life))
 			} else if w.client.canReach(w.host.addrPort(servicePort)) {
@@ -138,12 +138,12 @@ func TestKernelStoppedInRenewal(t *testing.T) {
 			goOn()
 			closed()
 			if step != "sent" {
-				eventually(t, "stopped again", func() bool { return standstill.Is(t, agent.Process.Pid) })
+				eventually(t, "stopped again", func() bool { return testenv.IsFrozen(t, agent.Process.Pid) })
 				closed()
 				goOn()
 			}
 			closed()
-			if standstill.Is(t, agent.Process.Pid) {
+			if testenv.IsFrozen(t, agent.Process.Pid) {
 				t.Error("the agent did not resume, so the test is inconclusive")
 			}
 		})

@@ -14,7 +14,7 @@ import (
 	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 func TestKernelCannotFence(t *testing.T) {
@@ -184,7 +184,7 @@ func TestKernelSlow(t *testing.T) {
 			ahead.Add(spent.Load())
 		}
 	}
-	o.Clock = func() hold.Instant { return now().Add(time.Duration(ahead.Load())) }
+	o.Clock = func() lease.Instant { return now().Add(time.Duration(ahead.Load())) }
 	k := w.openKernel(o)
 	mustGuard(t, k, w.newService("main"))
 	armed.Store(true)

@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/dial"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 // Checks which clients can connect while a port is closed, open, open for readers, and released.
@@ -110,7 +110,7 @@ func expectHealthy(t testing.TB, k *Kernel) {
 const slack = leftoverTolerance
 
 // openAndConnect opens main, connects a client, and only then gives main a lease that ends soon.
-func (w *testNetwork) openAndConnect(k *Kernel, right time.Duration) (*net.TCPConn, hold.Instant) {
+func (w *testNetwork) openAndConnect(k *Kernel, right time.Duration) (*net.TCPConn, lease.Instant) {
 	w.t.Helper()
 	openFor(w.t, k, waitTimeout)
 	c, err := w.client.dial(w.host.addrPort(servicePort))
@@ -122,7 +122,7 @@ func (w *testNetwork) openAndConnect(k *Kernel, right time.Duration) (*net.TCPCo
 }
 
 // openFor opens main, waits for the kernel, and returns the lease's expiry.
-func openFor(t testing.TB, k *Kernel, d time.Duration) hold.Instant {
+func openFor(t testing.TB, k *Kernel, d time.Duration) lease.Instant {
 	t.Helper()
 	until := now().Add(d)
 	k.Open("main", Right{Until: until})
@@ -142,7 +142,7 @@ func awaitSettled(t testing.TB, k *Kernel, name string) {
 	}
 }
 
-func sleepUntil(at hold.Instant) { time.Sleep(at.Sub(now())) }
+func sleepUntil(at lease.Instant) { time.Sleep(at.Sub(now())) }
 
 // The kernel cuts connections on its own within a tick of lease expiry. The agent exits right after opening the
 // port.
@@ -191,7 +191,7 @@ func TestKernelCutsByItself(t *testing.T) {
 }
 
 // untilCut exchanges messages until the connection is cut, which must happen at lease expiry.
-func untilCut(t *testing.T, c net.Conn, until hold.Instant) {
+func untilCut(t *testing.T, c net.Conn, until lease.Instant) {
 	if d := measureCutDelay(t, c, until); d < -slack {
 		t.Errorf("cut %v before expiry", -d)
 	}
@@ -199,7 +199,7 @@ func untilCut(t *testing.T, c net.Conn, until hold.Instant) {
 
 // measureCutDelay exchanges messages until the connection is cut, which must happen by lease expiry, and returns
 // how late it saw the cut.
-func measureCutDelay(t *testing.T, c net.Conn, until hold.Instant) time.Duration {
+func measureCutDelay(t *testing.T, c net.Conn, until lease.Instant) time.Duration {
 	for {
 		sent := now()
 		err := roundTrip(c)
@@ -216,7 +216,7 @@ func measureCutDelay(t *testing.T, c net.Conn, until hold.Instant) time.Duration
 }
 
 // streamUntil has the server stream timestamps to a client that only reads.
-func streamUntil(t *testing.T, srv, c net.Conn, until hold.Instant) {
+func streamUntil(t *testing.T, srv, c net.Conn, until lease.Instant) {
 	go func() {
 		for {
 			if _, err := srv.Write(binary.NativeEndian.AppendUint64(nil, uint64(now()))); err != nil {
@@ -226,7 +226,7 @@ func streamUntil(t *testing.T, srv, c net.Conn, until hold.Instant) {
 		}
 	}()
 	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
-	var last hold.Instant
+	var last lease.Instant
 	for {
 		var b [8]byte
 		if _, err := io.ReadFull(c, b[:]); err != nil {
@@ -236,7 +236,7 @@ func streamUntil(t *testing.T, srv, c net.Conn, until hold.Instant) {
 			}
 			break
 		}
-		last = hold.Instant(binary.NativeEndian.Uint64(b[:]))
+		last = lease.Instant(binary.NativeEndian.Uint64(b[:]))
 	}
 	if last.Sub(until) > slack {
 		t.Errorf("a message sent %v after expiry was received", last.Sub(until))
@@ -302,7 +302,7 @@ func TestKernelUnderTraffic(t *testing.T) {
 	mustShut(t, k, "main")
 	closed := now()
 	all.Wait()
-	if d := hold.Instant(lastSent.Load()).Sub(closed); d > 0 {
+	if d := lease.Instant(lastSent.Load()).Sub(closed); d > 0 {
 		t.Errorf("a message sent %v after Shut was answered", d)
 	}
 	t.Logf("%d messages, %d renewals, %+v; shut within %v", words.Load(), renewals, k.Stats(), closed.Sub(begun))
@@ -332,7 +332,7 @@ func TestKernelClientsOnTheHost(t *testing.T) {
 	}
 	agent := func(to netip.Addr) (c net.Conn, err error) {
 		err = w.host.runInside(func() (err error) {
-			c, err = dial.Context(t.Context(), "tcp", netip.AddrPortFrom(to, partnerPort).String())
+			c, err = socket.Dial(t.Context(), "tcp", netip.AddrPortFrom(to, partnerPort).String())
 			return err
 		})
 		return c, err
@@ -436,7 +436,7 @@ func TestKernelAgentPassesBesidePodman(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := w.host.runInside(func() error {
-		c, err := dial.Context(ctx, "tcp", netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), servicePort).String())
+		c, err := socket.Dial(ctx, "tcp", netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), servicePort).String())
 		if err != nil {
 			return err
 		}

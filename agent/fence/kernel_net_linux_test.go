@@ -20,9 +20,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // testHost is a network namespace with its own addresses.
@@ -208,7 +208,7 @@ func (s *server) stop() {
 }
 
 // now is the lease clock of these tests.
-func now() hold.Instant { return clock.Boot[hold.Instant]() }
+func now() lease.Instant { return clock.Boot[lease.Instant]() }
 
 func (w *testNetwork) newService(name string) Service {
 	return Service{

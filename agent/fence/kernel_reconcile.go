@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // run is the fence's goroutine: the only one that talks to the kernel.
@@ -63,7 +63,7 @@ func (k *Kernel) reconcile() error {
 
 // nextWakeup returns when the next lease expires or the next rule check is due. The agent closes expired ports
 // itself instead of relying only on the kernel.
-func (k *Kernel) nextWakeup(err error) hold.Instant {
+func (k *Kernel) nextWakeup(err error) lease.Instant {
 	now := k.o.Clock()
 	soon := now.Add(retryDelay)
 	if err != nil {
@@ -105,7 +105,7 @@ func (k *Kernel) finishPass(err error) {
 		k.warned = false
 	case k.err == nil:
 		k.failingSince = k.busySince // a slow failure must not restart the grace period of Healthy
-	case !k.warned && now.Sub(k.failingSince) >= hold.FenceTime:
+	case !k.warned && now.Sub(k.failingSince) >= lease.FenceTime:
 		k.warned = true
 		k.o.Logger.ErrorContext(k.ctx, "cannot update the kernel fence; retrying", "error", err)
 	}
@@ -219,7 +219,7 @@ func (k *Kernel) openDue() error {
 	if !k.anyDue() {
 		return nil
 	}
-	var read hold.Instant
+	var read lease.Instant
 	numbers := map[*target]uint64{}
 	err := k.rules.renew(func() []state {
 		read = k.o.Clock()

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // selfTestOpenTimeout is how long the spare port stays open in the self-test.
@@ -76,13 +76,13 @@ func (r *netRules) runSelfTest(ctx context.Context, s Service, address string) e
 	if c, err := dialer.DialContext(ctx, "tcp4", address); err == nil {
 		return fmt.Errorf("a closed port lets a client in: %w", errors.Join(ErrDoesNotCut, c.Close()))
 	}
-	closes := clock.Boot[hold.Instant]().Add(selfTestOpenTimeout - shortestOpening)
+	closes := clock.Boot[lease.Instant]().Add(selfTestOpenTimeout - shortestOpening)
 	if err := r.renew(func() []state { return []state{{service: s, left: selfTestOpenTimeout}} }); err != nil {
 		return fmt.Errorf("open the port: %w", err)
 	}
 	refused := func(err error) error {
 		closed := errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, unix.ECONNRESET)
-		if closed && clock.Boot[hold.Instant]() >= closes {
+		if closed && clock.Boot[lease.Instant]() >= closes {
 			return fmt.Errorf("%w (%w)", errBusy, err)
 		}
 		return err

@@ -3,16 +3,16 @@ package fence
 import (
 	"maps"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // withheldSessions tracks the single connections of a service whose answers the packet filter drops (rule R30). Unlike
 // withheldAnswers, they depend on no lease, and include connections from the partner's host. The sets are replaced, and
 // never modified.
 type withheldSessions struct {
-	withheld hold.Sessions
+	withheld lease.Sessions
 	// discarded are to be destroyed. If that fails, they stay withheld until their sockets are gone.
-	discarded hold.Sessions
+	discarded lease.Sessions
 	// number counts the changes, and done is the last one that the kernel has applied.
 	number, done uint64
 	// inherited is set once the sessions of the previous agent process were added to discarded.
@@ -21,7 +21,7 @@ type withheldSessions struct {
 
 // SetSessions applies a decision about single sessions, without blocking. It outlasts this process: the next one resets
 // those sessions, because it cannot tell what has become of their commits.
-func (k *Kernel) SetSessions(name string, d hold.SessionDecision) {
+func (k *Kernel) SetSessions(name string, d lease.SessionDecision) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	w := k.targets[name]
@@ -37,8 +37,8 @@ func (k *Kernel) SetSessions(name string, d hold.SessionDecision) {
 	k.wakeLoop()
 }
 
-func joinSessions(a, b hold.Sessions) hold.Sessions {
-	both := hold.Sessions{}
+func joinSessions(a, b lease.Sessions) lease.Sessions {
+	both := lease.Sessions{}
 	maps.Copy(both, a)
 	maps.Copy(both, b)
 	return both
@@ -71,7 +71,7 @@ func (k *Kernel) applySessions(w *target, service Service, s withheldSessions) e
 		}
 		s.discarded = joinSessions(s.discarded, left)
 	}
-	var remaining hold.Sessions
+	var remaining lease.Sessions
 	if s.number > 0 || len(s.discarded) > 0 {
 		var err error
 		if remaining, err = k.rules.withholdSessions(service, s.withheld, s.discarded); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/sockdiag"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 const sessionsPrefix4, sessionsPrefix6 = withheldPrefix + "ip4_", withheldPrefix + "ip6_"
@@ -45,8 +45,8 @@ func (w *writer) writeSessionRules(out *nftables.Chain, s Service) {
 	}
 }
 
-func (r *netRules) listWithheldSessions(s Service) (hold.Sessions, error) {
-	found := hold.Sessions{}
+func (r *netRules) listWithheldSessions(s Service) (lease.Sessions, error) {
+	found := lease.Sessions{}
 	err := r.withConn(func() error {
 		for _, f := range sessionFamilies(s) {
 			elements, err := r.conn.GetSetElements(r.portSet(f.set))
@@ -55,7 +55,7 @@ func (r *netRules) listWithheldSessions(s Service) (hold.Sessions, error) {
 			}
 			for _, e := range elements {
 				address, _ := netip.AddrFromSlice(e.Key[:f.size])
-				found[hold.Session{Addr: address, Port: binary.BigEndian.Uint16(e.Key[f.size:])}] = struct{}{}
+				found[lease.Session{Addr: address, Port: binary.BigEndian.Uint16(e.Key[f.size:])}] = struct{}{}
 			}
 		}
 		return nil
@@ -63,8 +63,8 @@ func (r *netRules) listWithheldSessions(s Service) (hold.Sessions, error) {
 	return found, err
 }
 
-func (r *netRules) withholdSessions(s Service, withheld, discarded hold.Sessions) (hold.Sessions, error) {
-	kernel, err := sockdiag.Open(r.netns)
+func (r *netRules) withholdSessions(s Service, withheld, discarded lease.Sessions) (lease.Sessions, error) {
+	kernel, err := socket.OpenDiag(r.netns)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (r *netRules) withholdSessions(s Service, withheld, discarded hold.Sessions
 	}
 	families := sessionFamilies(s)
 	changes := []element{{set: families[0].set, remove: true}, {set: families[1].set, remove: true}}
-	remaining := hold.Sessions{}
+	remaining := lease.Sessions{}
 	for _, socket := range sockets {
 		client := socket.Remote
 		switch {
@@ -83,7 +83,7 @@ func (r *netRules) withholdSessions(s Service, withheld, discarded hold.Sessions
 			if kernel.Destroy(socket) == nil {
 				continue
 			}
-			remaining[hold.Session{Addr: client.Addr(), Port: client.Port()}] = struct{}{}
+			remaining[lease.Session{Addr: client.Addr(), Port: client.Port()}] = struct{}{}
 		case !withheld.Contains(client):
 			continue
 		}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // newWithheldSessions withholds the answer "x" from a client of each kind, on a primary that needs no lease.
@@ -17,7 +17,7 @@ func newWithheldSessions(t *testing.T) *withheldClients {
 	w := &withheldClients{testNetwork: newTestNetwork(t)}
 	w.startAgent(Right{Endless: true}, nil)
 	server := w.host.startServer(servicePort)
-	sessions := hold.Sessions{}
+	sessions := lease.Sessions{}
 	for i, route := range []struct {
 		from *testHost
 		to   netip.Addr
@@ -28,7 +28,7 @@ func newWithheldSessions(t *testing.T) *withheldClients {
 		}
 		t.Cleanup(func() { _ = c.Close() })
 		client := c.LocalAddr().(*net.TCPAddr).AddrPort()
-		session := hold.Session{Addr: client.Addr().Unmap(), Port: client.Port()}
+		session := lease.Session{Addr: client.Addr().Unmap(), Port: client.Port()}
 		if i == 0 {
 			session.Addr = netip.Addr{} // The database shows a host name.
 		}
@@ -39,7 +39,7 @@ func newWithheldSessions(t *testing.T) *withheldClients {
 	for _, c := range w.clients {
 		accepted = append(accepted, server.acceptedConn(t, c))
 	}
-	w.k.SetSessions("main", hold.SessionDecision{Withheld: sessions})
+	w.k.SetSessions("main", lease.SessionDecision{Withheld: sessions})
 	eventually(t, "withheld", func() bool {
 		rules := newNetRules(table, int(w.host.file.Fd()))
 		defer func() { _ = rules.close() }()
@@ -64,8 +64,8 @@ func TestKernelWithholdsSessions(t *testing.T) {
 		end  func(w *withheldClients)
 		want string
 	}{
-		"delivered":      {func(w *withheldClients) { w.k.SetSessions("main", hold.SessionDecision{}) }, "x"},
-		"discarded":      {func(w *withheldClients) { w.k.SetSessions("main", hold.SessionDecision{Discard: true}) }, ""},
+		"delivered":      {func(w *withheldClients) { w.k.SetSessions("main", lease.SessionDecision{}) }, "x"},
+		"discarded":      {func(w *withheldClients) { w.k.SetSessions("main", lease.SessionDecision{Discard: true}) }, ""},
 		"agent restarts": {func(w *withheldClients) { w.startAgent(Right{Endless: true}, nil) }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // OpenKernel installs the services' rules atomically. Ports left open by the previous run are handled as

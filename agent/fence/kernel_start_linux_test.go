@@ -8,7 +8,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // leaveEndless simulates an earlier run that leaves the port open without expiry.
@@ -68,7 +68,7 @@ func TestKernelStartBoundsEndlessOpening(t *testing.T) {
 }
 
 // openUntil checks that the port is open, unless the lease has already expired on a busy machine.
-func (w *testNetwork) openUntil(end hold.Instant) {
+func (w *testNetwork) openUntil(end lease.Instant) {
 	w.t.Helper()
 	if !w.client.canReach(w.host.addrPort(servicePort)) && now() < end {
 		w.t.Error("closed before the lease expired")

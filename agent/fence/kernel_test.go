@@ -11,14 +11,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // fakeRules stands in for the kernel's packet filter, with virtual time.
 type fakeRules struct {
 	mu        sync.Mutex
-	now       func() hold.Instant
-	opened    map[string]hold.Instant // until when the kernel lets clients in
+	now       func() lease.Instant
+	opened    map[string]lease.Instant // until when the kernel lets clients in
 	calls     []string
 	fail      map[string]error // by call
 	token     func()           // between the token and the states
@@ -106,17 +106,17 @@ func (r *fakeRules) listInstances() ([]Shown, error) { return nil, r.recordCall(
 
 func (r *fakeRules) destroySockets(Service) error { return r.recordCall("destroy") }
 
-func (*fakeRules) listWithheldSessions(Service) (hold.Sessions, error) { return hold.Sessions{}, nil }
+func (*fakeRules) listWithheldSessions(Service) (lease.Sessions, error) { return lease.Sessions{}, nil }
 
-func (r *fakeRules) withholdSessions(Service, hold.Sessions, hold.Sessions) (hold.Sessions, error) {
-	return hold.Sessions{}, r.recordCall("sessions")
+func (r *fakeRules) withholdSessions(Service, lease.Sessions, lease.Sessions) (lease.Sessions, error) {
+	return lease.Sessions{}, r.recordCall("sessions")
 }
 
 func (r *fakeRules) checkIntact() error       { return r.recordCall("intact") }
 func (r *fakeRules) changes() <-chan struct{} { return nil }
 func (r *fakeRules) close() error             { return r.recordCall("close") }
 
-func (r *fakeRules) openUntil(name string) hold.Instant {
+func (r *fakeRules) openUntil(name string) lease.Instant {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.opened[name]
@@ -134,7 +134,7 @@ func inBubble(t *testing.T, test func(t *testing.T, b *kernelFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		b := &kernelFixture{start: time.Now(), rules: &fakeRules{
-			opened: map[string]hold.Instant{}, fail: map[string]error{}, token: func() {}, sent: func() {},
+			opened: map[string]lease.Instant{}, fail: map[string]error{}, token: func() {}, sent: func() {},
 		}}
 		b.rules.now = b.now
 		k, err := OpenKernel(t.Context(), KernelOptions{
@@ -159,14 +159,14 @@ func inBubble(t *testing.T, test func(t *testing.T, b *kernelFixture)) {
 	})
 }
 
-func (b *kernelFixture) now() hold.Instant {
-	return hold.Instant(int64(time.Since(b.start))+b.slept.Load()) + 1
+func (b *kernelFixture) now() lease.Instant {
+	return lease.Instant(int64(time.Since(b.start))+b.slept.Load()) + 1
 }
 
 // The time by which an element may outlive its lease must fit into the fence's time budget.
 func TestKernelTokenFits(t *testing.T) {
 	const ticks = 2 * 10 * time.Millisecond
-	if work := hold.FenceTime - tokenLife - ticks; work < 50*time.Millisecond {
+	if work := lease.FenceTime - tokenLife - ticks; work < 50*time.Millisecond {
 		t.Errorf("a token of %v leaves %v for the kernel's work", tokenLife, work)
 	}
 }
@@ -234,7 +234,7 @@ func TestKernelCoalesces(t *testing.T) {
 		if err := b.Shut("main"); err == nil || time.Since(begun) != shutTimeout {
 			t.Errorf("shut: %v after %v, want an error after %v", err, time.Since(begun), shutTimeout)
 		}
-		time.Sleep(hold.FenceTime)
+		time.Sleep(lease.FenceTime)
 		if b.Healthy() == nil {
 			t.Error("healthy while the kernel does not answer")
 		}

@@ -3,7 +3,7 @@ package fence
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 const (
@@ -20,16 +20,16 @@ const (
 // must not open again, not even for readers, before those sockets are gone.
 type withheldAnswers struct {
 	active bool
-	since  hold.Instant
+	since  lease.Instant
 	// discarding keeps the port closed until the sockets are destroyed or, if that has failed, until reopenAt.
 	discarding bool
-	reopenAt   hold.Instant
+	reopenAt   lease.Instant
 }
 
 // SetAnswers withholds, delivers or discards what an open primary sends to its clients, without blocking. Withholding
 // outlasts renewals and this process. If the port closes meanwhile, the answers are discarded; if it opens without
 // expiry, they are delivered.
-func (k *Kernel) SetAnswers(name string, answers hold.Answers) {
+func (k *Kernel) SetAnswers(name string, answers lease.Answers) {
 	now := k.o.Clock()
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -38,11 +38,11 @@ func (k *Kernel) SetAnswers(name string, answers hold.Answers) {
 		return
 	}
 	w.reviewWithheld(now)
-	withhold := answers == hold.AnswersWithheld
+	withhold := answers == lease.AnswersWithheld
 	if w.withheld.active == withhold || !w.isLive(now) || w.readers || w.right.Endless {
 		return
 	}
-	w.withheld.active, w.withheld.discarding = withhold, answers == hold.AnswersDiscarded
+	w.withheld.active, w.withheld.discarding = withhold, answers == lease.AnswersDiscarded
 	if withhold {
 		w.withheld.since = now
 	}
@@ -59,7 +59,7 @@ func (k *Kernel) Withholds(name string) bool {
 }
 
 // reviewWithheld ends the withholding when the lease under which it began is over.
-func (w *target) reviewWithheld(now hold.Instant) {
+func (w *target) reviewWithheld(now lease.Instant) {
 	switch {
 	case !w.withheld.active:
 	case !w.isLive(now) || w.readers:
@@ -71,7 +71,7 @@ func (w *target) reviewWithheld(now hold.Instant) {
 }
 
 // inheritWithheld continues what the previous agent process left in the kernel.
-func (w *target) inheritWithheld(left Shown, now hold.Instant) {
+func (w *target) inheritWithheld(left Shown, now lease.Instant) {
 	if left.Withheld {
 		w.withheld = withheldAnswers{active: left.Open, discarding: !left.Open, since: now.Add(-inheritedAge)}
 		w.reviewWithheld(now)
@@ -100,7 +100,7 @@ func (k *Kernel) discardDue() {
 
 // finishDiscard returns how much longer the port must stay closed. A closed port turns a socket's next attempt into a
 // reset. TCP doubles its pauses, so that attempt comes within about the time for which the socket has been trying.
-func (k *Kernel) finishDiscard(w *target, err error, now hold.Instant) time.Duration {
+func (k *Kernel) finishDiscard(w *target, err error, now lease.Instant) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err != nil && w.withheld.reopenAt == 0 {

@@ -7,7 +7,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 
-	"github.com/witnessd/witnessd/agent/internal/sockdiag"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 const (
@@ -65,7 +65,7 @@ func (w *writer) writeWithholdRules(out *nftables.Chain, s Service) {
 }
 
 func (r *netRules) destroySockets(s Service) error {
-	kernel, err := sockdiag.Open(r.netns)
+	kernel, err := socket.OpenDiag(r.netns)
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func (r *netRules) destroySockets(s Service) error {
 }
 
 // hasDataForClient reports whether a socket on the service's port has data that a client has not acknowledged.
-func hasDataForClient(s Service, socket sockdiag.Socket) bool {
+func hasDataForClient(s Service, socket socket.Info) bool {
 	return socket.SendQueue > 0 && !slices.Contains(s.Partners, socket.Remote.Addr()) &&
 		(len(s.Addresses) == 0 || slices.Contains(s.Addresses, socket.Local.Addr()))
 }

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // withheldClients are clients whose answer, "x", is withheld in the socket of a server that has exited.
@@ -45,7 +45,7 @@ func newWithheldClients(t *testing.T, dial func(KernelOptions) (ruleset, error))
 	w := &withheldClients{testNetwork: newTestNetwork(t)}
 	w.startAgent(longLease(), dial)
 	server := w.host.startServer(servicePort)
-	w.k.SetAnswers("main", hold.AnswersWithheld)
+	w.k.SetAnswers("main", lease.AnswersWithheld)
 	w.k.Open("main", longLease())
 	w.awaitKernel("withheld", func(s Shown) bool { return s.Withheld })
 	for to, from := range map[netip.Addr]*testHost{
@@ -101,9 +101,9 @@ func TestKernelWithholds(t *testing.T) {
 		end  func(w *withheldClients)
 		want string
 	}{
-		"delivered": {func(w *withheldClients) { w.k.SetAnswers("main", hold.AnswersDelivered) }, "x"},
+		"delivered": {func(w *withheldClients) { w.k.SetAnswers("main", lease.AnswersDelivered) }, "x"},
 		"exposed":   {func(w *withheldClients) { w.k.Open("main", Right{Endless: true}) }, "x"},
-		"discarded": {func(w *withheldClients) { w.k.SetAnswers("main", hold.AnswersDiscarded) }, ""},
+		"discarded": {func(w *withheldClients) { w.k.SetAnswers("main", lease.AnswersDiscarded) }, ""},
 		"mirror":    {func(w *withheldClients) { w.k.OpenForReads("main", longLease().Until) }, ""},
 		"fenced and reopened": {func(w *withheldClients) {
 			_ = w.k.Shut("main")
@@ -116,7 +116,7 @@ func TestKernelWithholds(t *testing.T) {
 			if !w.k.Withholds("main") {
 				w.t.Error("the new agent does not know that answers are withheld")
 			}
-			w.k.SetAnswers("main", hold.AnswersDelivered)
+			w.k.SetAnswers("main", lease.AnswersDelivered)
 		}, "x"},
 		"restart after the lease": {func(w *withheldClients) {
 			w.startAgent(Right{Until: now().Add(100 * time.Millisecond)}, nil)

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/internal/priority"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
 // newCommand prepares a command in its own process group, so that its children can be killed with it and signals
@@ -43,7 +43,7 @@ func setCloseOnExec() { _ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_
 // waitOrKill waits for a command and kills it at its timeout. cut is the reason for the kill, or empty.
 func (r *Runner) waitOrKill(ctx context.Context, cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
 	pid := cmd.Process.Pid
-	priority.Drop(pid)
+	proc.DropPriority(pid)
 	over := make(chan struct{})
 	go func() {
 		defer close(over)

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/standstill"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // expectGroupGone waits until no process of the group is left.
@@ -57,7 +57,7 @@ func TestTimeLimit(t *testing.T) {
 			b.awaitFile("began")
 			group := mustAtoi(t, b.file("pid"))
 			if tt.name == "is stopped" {
-				standstill.Stop(t, group)
+				testenv.Freeze(t, group)
 			}
 			runOut := func(want time.Duration) {
 				t.Helper()

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // The backoff between two attempts at a primary hook. Clients may be locked out meanwhile, so the cap is low.

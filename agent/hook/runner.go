@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // errStopping is the cause with which Close cancels the commands.

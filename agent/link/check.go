@@ -6,8 +6,8 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -15,60 +15,60 @@ import (
 func checkAnswer(m *witnessv1.Answer) error {
 	switch {
 	case m.GetTerm() == 0:
-		return wire.Malformed("answer without a term")
-	case max(len(m.GetPairs()), len(m.GetRemoved()), len(m.GetSuperseded())) > wire.MaxPairs:
-		return wire.Malformed("answer about more than %d pairs", wire.MaxPairs)
+		return transport.Malformed("answer without a term")
+	case max(len(m.GetPairs()), len(m.GetRemoved()), len(m.GetSuperseded())) > transport.MaxPairs:
+		return transport.Malformed("answer about more than %d pairs", transport.MaxPairs)
 	}
 	return nil
 }
 
 func checkPairNames(m *witnessv1.PairAnswer) error {
 	return cmp.Or(
-		wire.CheckName("the pair's id", m.GetPair()),
-		wire.CheckOptionalName("the pair's name", m.GetName()),
-		wire.CheckOptionalName("the instance's name", m.GetInstance()))
+		transport.CheckName("the pair's id", m.GetPair()),
+		transport.CheckOptionalName("the pair's name", m.GetName()),
+		transport.CheckOptionalName("the instance's name", m.GetInstance()))
 }
 
 // checkPairState rejects impossible values. hold relies on this: with an unbounded lease or no safety margin, a
 // primary would not stop in time.
-func checkPairState(s hold.WitnessResponse) error {
+func checkPairState(s lease.WitnessResponse) error {
 	t := s.Timing
 	err := cmp.Or(
-		wire.CheckOptionalName("the primary", s.Primary), wire.CheckOptionalName("the mirror", s.Mirror),
+		transport.CheckOptionalName("the primary", s.Primary), transport.CheckOptionalName("the mirror", s.Mirror),
 		checkPeer(s.Peer), checkSiteOrder(s.Site),
-		wire.CheckLength("lease", s.Lease), wire.CheckLength("longest lease", s.Longest),
-		wire.CheckLength("policy: heartbeat", t.Heartbeat), wire.CheckLength("policy: lease", t.Lease),
-		wire.CheckLength("policy: guard", t.Guard), wire.CheckLength("policy: mirror timeout", t.MirrorTimeout),
+		transport.CheckLength("lease", s.Lease), transport.CheckLength("longest lease", s.Longest),
+		transport.CheckLength("policy: heartbeat", t.Heartbeat), transport.CheckLength("policy: lease", t.Lease),
+		transport.CheckLength("policy: guard", t.Guard), transport.CheckLength("policy: mirror timeout", t.MirrorTimeout),
 	)
 	switch {
 	case err != nil:
 		return err
 	case s.Forming != (s.Epoch == 0):
-		return wire.Malformed("epoch %d while forming is %t", s.Epoch, s.Forming)
+		return transport.Malformed("epoch %d while forming is %t", s.Epoch, s.Forming)
 	case s.Epoch > 0 && s.Primary == "":
-		return wire.Malformed("epoch %d has no primary", s.Epoch)
+		return transport.Malformed("epoch %d has no primary", s.Epoch)
 	case t.Heartbeat == 0 || t.Guard == 0 || t.MirrorTimeout == 0 || t.Lease <= t.Guard:
-		return wire.Malformed("policy with heartbeat %v, lease %v, guard %v, mirror timeout %v",
+		return transport.Malformed("policy with heartbeat %v, lease %v, guard %v, mirror timeout %v",
 			t.Heartbeat, t.Lease, t.Guard, t.MirrorTimeout)
 	case s.Longest == 0 || s.Lease > s.Longest:
-		return wire.Malformed("lease of %v, the longest is %v", s.Lease, s.Longest)
+		return transport.Malformed("lease of %v, the longest is %v", s.Lease, s.Longest)
 	}
 	return checkRoster(s)
 }
 
-func checkPeer(p hold.Peer) error {
-	if len(p.LinkAddress) > wire.MaxAddress || len(p.ServiceAddress) > wire.MaxAddress {
-		return wire.Malformed("address of more than %d bytes", wire.MaxAddress)
+func checkPeer(p lease.Peer) error {
+	if len(p.LinkAddress) > transport.MaxAddress || len(p.ServiceAddress) > transport.MaxAddress {
+		return transport.Malformed("address of more than %d bytes", transport.MaxAddress)
 	}
 	return cmp.Or(
-		wire.CheckOptionalName("the partner's host", p.Host),
-		wire.CheckOptionalName("the partner's instance", p.Instance),
-		wire.CheckOptionalName("the partner's system id", p.SystemID))
+		transport.CheckOptionalName("the partner's host", p.Host),
+		transport.CheckOptionalName("the partner's instance", p.Instance),
+		transport.CheckOptionalName("the partner's system id", p.SystemID))
 }
 
 // unknownValue returns the error for an enum value from a newer witness.
 func unknownValue(what string, value fmt.Stringer) error {
-	return wire.Malformed("%s %v is not known to this agent", what, value)
+	return transport.Malformed("%s %v is not known to this agent", what, value)
 }
 
 // decodeProblem is a part of a message that was not understood.

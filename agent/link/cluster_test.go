@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/internal/vote"
+	"github.com/witnessd/witnessd/internal/corosync/vote"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 

@@ -5,14 +5,13 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/agent/vip"
-	"github.com/witnessd/witnessd/internal/hosthealth/hosthealthpb"
-	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
-	"github.com/witnessd/witnessd/internal/reporting"
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/agent/routing/vip"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -22,7 +21,7 @@ import (
 func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 	m := &witnessv1.Heartbeat{
 		Sequence: h.Sequence, TermHeard: h.TermHeard, Pairs: make([]*witnessv1.PairReport, len(h.Pairs)),
-		ReportInterval: wire.EncodeDuration(h.ReportInterval), Cluster: h.Cluster,
+		ReportInterval: transport.EncodeDuration(h.ReportInterval), Cluster: h.Cluster,
 	}
 	for i, p := range h.Pairs {
 		m.Pairs[i] = pairReport(p)
@@ -32,13 +31,13 @@ func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 
 func pairReport(p PairReport) *witnessv1.PairReport {
 	m := &witnessv1.PairReport{
-		Pair:                      wire.ToUTF8(p.Pair),
+		Pair:                      transport.ToUTF8(p.Pair),
 		Member:                    encodeMember(p.Member),
 		FileKnown:                 p.Known,
 		Epoch:                     uint64(p.Epoch),
-		EpochPrimary:              wire.ToUTF8(p.Primary),
+		EpochPrimary:              transport.ToUTF8(p.Primary),
 		Revision:                  uint64(p.Revision),
-		LongestLease:              wire.EncodeDuration(p.Longest),
+		LongestLease:              transport.EncodeDuration(p.Longest),
 		Released:                  uint64(p.Released),
 		ReleasedEverything:        p.ReleasedEverything,
 		PartnerReleased:           uint64(p.PartnerReleased),
@@ -46,23 +45,23 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		AskLease:                  p.AskLease,
 		Request:                   encodeRequest(p.Request),
 		RequestRevision:           uint64(p.RequestRevision),
-		RequestCause:              wire.LimitText(p.RequestCause),
-		Promise:                   wire.EncodeDuration(p.Promise),
+		RequestCause:              transport.LimitText(p.RequestCause),
+		Promise:                   transport.EncodeDuration(p.Promise),
 		HearsPartner:              p.HearsPartner,
 		Serving:                   p.Serving,
-		ServesFor:                 wire.EncodeDuration(p.ServesFor),
+		ServesFor:                 transport.EncodeDuration(p.ServesFor),
 		Unmanaged:                 p.Unmanaged,
 		OtherRight:                p.OtherRight,
 		ShuttingDown:              p.ShuttingDown,
 		AskSwitchover:             p.AskSwitchover,
 		ReadsMirrorDrained:        true,
 		MirrorOptional:            p.MirrorOptional,
-		FenceLevel:                wire.ToUTF8(p.FenceLevel),
-		FenceNote:                 wire.LimitText(p.FenceNote),
+		FenceLevel:                transport.ToUTF8(p.FenceLevel),
+		FenceNote:                 transport.LimitText(p.FenceNote),
 		Watchdog:                  p.Watchdog,
 		Hooks:                     hookResults(p.Hooks),
-		Complaint:                 wire.LimitText(p.Complaint),
-		Engine:                    wire.EngineState(p.Engine),
+		Complaint:                 transport.LimitText(p.Complaint),
+		Engine:                    transport.EngineState(p.Engine),
 		Shared:                    sharedState(p.Shared),
 		ChecksSettings:            true,
 		SettingsCheck:             encodeSettingsCheck(p.SettingsCheck),
@@ -71,55 +70,55 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		Program:                   programState(p.Program),
 		Established:               p.Established,
 		Duplicate:                 p.Duplicate,
-		PartnerIncarnation:        wire.LimitText(p.PartnerIncarnation),
+		PartnerIncarnation:        transport.LimitText(p.PartnerIncarnation),
 		PartnerUnknown:            p.PartnerUnknown,
 		Challenge:                 p.Challenge,
 		Override:                  p.Override,
 		Urgent:                    p.isUrgent(),
-		HungFor:                   wire.EncodeDuration(p.HungFor),
+		HungFor:                   transport.EncodeDuration(p.HungFor),
 		KnowsReplicas:             true,
 		Sole:                      p.Sole,
 		CommitsWait:               p.CommitsWait,
-		EpochMirror:               wire.ToUTF8(p.Mirror),
+		EpochMirror:               transport.ToUTF8(p.Mirror),
 		EpochHosts:                encodeRoster(p.Hosts),
 		Followed:                  uint64(p.Followed),
 		PrimaryPosition:           p.PrimaryPosition,
 		Lag:                       encodeLag(p.Lag),
 		StopsIfFrozen:             p.StopsIfFrozen,
 		SiteRequest:               encodeSiteRequest(p.SiteRequest),
-		SiteStandby:               wire.ToUTF8(p.SiteStandby),
-		SitePromise:               wire.EncodeDuration(p.SitePromise),
+		SiteStandby:               transport.ToUTF8(p.SiteStandby),
+		SitePromise:               transport.EncodeDuration(p.SitePromise),
 		Task:                      encodeTaskResult(p.Task),
 		CanReclone:                p.CanReclone,
 		CanUpgrade:                p.CanUpgrade,
 		Starting:                  p.Starting,
 		Checkpoint:                encodeCheckpoint(p.Checkpoint),
 		LocalData:                 encodeLocalData(p.LocalData),
-		Health:                    hosthealthpb.FromVerdict(p.Health),
+		Health:                    wire.FromVerdict(p.Health),
 	}
 	addLineageFields(m, &p)
 	addDisplayFields(m, &p)
 	return m
 }
 
-func encodeCheckpoint(c task.Checkpoint) *witnessv1.CheckpointProgress {
+func encodeCheckpoint(c protocol.TaskCheckpoint) *witnessv1.CheckpointProgress {
 	if !c.IsRunning() {
 		return nil
 	}
-	return &witnessv1.CheckpointProgress{Advances: c.Advances, Detail: wire.LimitText(c.Detail)}
+	return &witnessv1.CheckpointProgress{Advances: c.Advances, Detail: transport.LimitText(c.Detail)}
 }
 
 // addLineageFields adds what the host knows about its copy's history.
 func addLineageFields(m *witnessv1.PairReport, p *PairReport) {
-	m.Marks, m.Examination = lineagepb.FromMarks(p.Marks), lineagepb.FromExamination(p.Examination)
+	m.Marks, m.Examination = wire.FromMarks(p.Marks), wire.FromExamination(p.Examination)
 	m.LacksMark, m.KeepsCommits, m.OnlyMarksChecked = p.LacksMark, p.KeepsCommits, p.OnlyMarksChecked
 }
 
 // addDisplayFields adds what no decision depends on.
 func addDisplayFields(m *witnessv1.PairReport, p *PairReport) {
-	m.Risks = &witnessv1.Risks{Warnings: wire.EncodeWarnings(p.Risks)}
+	m.Risks = &witnessv1.Risks{Warnings: transport.EncodeWarnings(p.Risks)}
 	m.Delays, m.SessionsCut = encodeDelays(p.Delays), encodeSessionsCut(p.SessionsCut)
-	m.GateSessions, m.GateAddress = p.GateSessions, wire.LimitText(p.GateAddress)
+	m.GateSessions, m.GateAddress = p.GateSessions, transport.LimitText(p.GateAddress)
 }
 
 func encodeSessionsCut(c SessionsCut) *witnessv1.SessionsCut {
@@ -134,8 +133,8 @@ func programState(s ProgramState) *witnessv1.ProgramState {
 		return nil
 	}
 	return &witnessv1.ProgramState{
-		Order: &witnessv1.ProgramOrder{Campaign: wire.ToUTF8(s.Order.Campaign), Program: wire.ToUTF8(s.Order.Program)},
-		Ended: s.Ended, Ok: s.OK, Detail: wire.LimitText(s.Detail),
+		Order: &witnessv1.ProgramOrder{Campaign: transport.ToUTF8(s.Order.Campaign), Program: transport.ToUTF8(s.Order.Program)},
+		Ended: s.Ended, Ok: s.OK, Detail: transport.LimitText(s.Detail),
 	}
 }
 
@@ -143,7 +142,7 @@ func virtualAddresses(list []vip.Address) []*witnessv1.VirtualAddress {
 	var out []*witnessv1.VirtualAddress
 	for _, a := range list {
 		out = append(out, &witnessv1.VirtualAddress{
-			Address: wire.ToUTF8(a.Address), Interface: wire.ToUTF8(a.Interface), Trouble: wire.LimitText(a.Trouble),
+			Address: transport.ToUTF8(a.Address), Interface: transport.ToUTF8(a.Interface), Trouble: transport.LimitText(a.Trouble),
 		})
 	}
 	return out
@@ -153,9 +152,9 @@ func hookResults(list []hook.Result) []*witnessv1.HookResult {
 	out := make([]*witnessv1.HookResult, len(list))
 	for i, h := range list {
 		out[i] = &witnessv1.HookResult{
-			Sequence: h.Sequence, Event: wire.ToUTF8(string(h.Event)), Epoch: h.Epoch,
-			Command: wire.LimitText(h.Command), Ok: h.OK,
-			Detail: wire.LimitText(h.Detail), Took: wire.EncodeDuration(h.Took),
+			Sequence: h.Sequence, Event: transport.ToUTF8(string(h.Event)), Epoch: h.Epoch,
+			Command: transport.LimitText(h.Command), Ok: h.OK,
+			Detail: transport.LimitText(h.Detail), Took: transport.EncodeDuration(h.Took),
 		}
 	}
 	return out
@@ -163,19 +162,19 @@ func hookResults(list []hook.Result) []*witnessv1.HookResult {
 
 func encodeMember(m Member) *witnessv1.Member {
 	return &witnessv1.Member{
-		Host: wire.ToUTF8(m.Host), Instance: wire.ToUTF8(m.Instance), LinkAddress: wire.ToUTF8(m.LinkAddress),
-		ServiceAddress: wire.ToUTF8(m.ServiceAddress), Engine: wire.ToUTF8(m.Engine),
-		SystemId: wire.ToUTF8(m.SystemID), Place: m.Place,
+		Host: transport.ToUTF8(m.Host), Instance: transport.ToUTF8(m.Instance), LinkAddress: transport.ToUTF8(m.LinkAddress),
+		ServiceAddress: transport.ToUTF8(m.ServiceAddress), Engine: transport.ToUTF8(m.Engine),
+		SystemId: transport.ToUTF8(m.SystemID), Place: m.Place,
 	}
 }
 
-func encodeRequest(r hold.Request) witnessv1.Request {
+func encodeRequest(r lease.Request) witnessv1.Request {
 	switch r {
-	case hold.RequestArm:
+	case lease.RequestArm:
 		return witnessv1.Request_REQUEST_ARM
-	case hold.RequestExpose:
+	case lease.RequestExpose:
 		return witnessv1.Request_REQUEST_EXPOSE
-	case hold.RequestNone:
+	case lease.RequestNone:
 	}
 	return witnessv1.Request_REQUEST_UNSPECIFIED
 }
@@ -191,7 +190,7 @@ func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 	for _, p := range m.GetPairs() {
 		answer, err := pairAnswer(p, a.Term)
 		if err != nil {
-			problems = append(problems, decodeProblem{pair: wire.LimitText(p.GetPair()), what: err.Error()})
+			problems = append(problems, decodeProblem{pair: transport.LimitText(p.GetPair()), what: err.Error()})
 		}
 		if answer.Pair != "" {
 			answer.Says.ReportInterval = a.ReportInterval
@@ -199,7 +198,7 @@ func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 		}
 	}
 	for _, id := range m.GetRemoved() {
-		if err := wire.CheckName("a removed pair's id", id); err != nil {
+		if err := transport.CheckName("a removed pair's id", id); err != nil {
 			problems = append(problems, decodeProblem{what: err.Error()})
 			continue
 		}
@@ -210,7 +209,7 @@ func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 }
 
 func reportInterval(m interface{ GetReportInterval() *durationpb.Duration }) time.Duration {
-	return reporting.Clamp(m.GetReportInterval().AsDuration())
+	return timing.ClampInterval(m.GetReportInterval().AsDuration())
 }
 
 // pairAnswer converts the answer for one pair. The result is mute if the witness set that flag, or if a part was
@@ -222,7 +221,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	a := PairAnswer{
 		Pair: m.GetPair(), Name: m.GetName(), Instance: m.GetInstance(), Mute: true, HooksRecorded: m.GetHooksRecorded(),
 	}
-	a.Says = hold.WitnessResponse{Term: term, Name: m.GetName(), Refused: wire.LimitText(m.GetRefused())}
+	a.Says = lease.WitnessResponse{Term: term, Name: m.GetName(), Refused: transport.LimitText(m.GetRefused())}
 	a.IncumbentAge = m.GetIncumbentAge().AsDuration()
 	if m.GetMute() {
 		return a, nil
@@ -242,7 +241,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	a.Mute, a.Says, a.Shared = false, says, sharedOf(m.GetPair(), m.GetShared())
 	a.Drill, a.SettingsCheck = drillOf(m.GetDrill()), decodeSettingsCheck(m.GetSettingsCheck())
 	a.Run = ProgramOrder{
-		Campaign: wire.LimitText(m.GetRun().GetCampaign()), Program: wire.LimitText(m.GetRun().GetProgram()),
+		Campaign: transport.LimitText(m.GetRun().GetCampaign()), Program: transport.LimitText(m.GetRun().GetProgram()),
 	}
 	return a, nil
 }
@@ -252,8 +251,8 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 const RefusedNotUnderstood = "NOT_UNDERSTOOD"
 
 // decodePairState converts the state of a forming or ready pair.
-func decodePairState(m *witnessv1.PairAnswer) (hold.WitnessResponse, error) {
-	var says hold.WitnessResponse
+func decodePairState(m *witnessv1.PairAnswer) (lease.WitnessResponse, error) {
+	var says lease.WitnessResponse
 	var err error
 	if says.Forming, err = decodeStage(m.GetStage()); err != nil {
 		return says, err
@@ -270,15 +269,15 @@ func decodePairState(m *witnessv1.PairAnswer) (hold.WitnessResponse, error) {
 	if says.Task, err = decodeTask(m.GetTask()); err != nil {
 		return says, err
 	}
-	says.Revision, says.Epoch = hold.Revision(m.GetRevision()), hold.Epoch(m.GetEpoch())
+	says.Revision, says.Epoch = lease.Revision(m.GetRevision()), lease.Epoch(m.GetEpoch())
 	says.Primary, says.Mirror = m.GetPrimary(), m.GetMirror()
 	says.Timing, says.Longest = decodeTiming(m.GetPolicy()), m.GetLongestLease().AsDuration()
 	says.Peer = decodePeer(m.GetPartner())
-	says.Lease, says.Released = m.GetLease().AsDuration(), hold.Epoch(m.GetReleased())
+	says.Lease, says.Released = m.GetLease().AsDuration(), lease.Epoch(m.GetReleased())
 	says.Restart, says.MirrorDrained = m.GetRestart(), m.GetMirrorDrained()
 	says.PartnerIncarnation, says.Challenge = m.GetPartnerIncarnation(), m.GetChallenge()
 	says.Hosts, says.Strict, says.Site = decodeRoster(m.GetHosts()), m.GetPolicy().GetStrict(), decodeSiteOrder(m)
-	says.Marks, says.LocalData = lineagepb.ToMarks(m.GetMarks()), decodeLocalDataOrder(m)
+	says.Marks, says.LocalData = wire.ToMarks(m.GetMarks()), decodeLocalDataOrder(m)
 	says.LeaveSick, says.MirrorLagTimeout = m.GetPolicy().GetLeaveSick(), m.GetPolicy().GetMirrorLagTimeout().AsDuration()
 	return says, checkPairState(says)
 }
@@ -294,14 +293,14 @@ func decodeStage(s witnessv1.Stage) (bool, error) {
 	}
 }
 
-func decodeRight(r witnessv1.Right) (hold.Right, error) {
+func decodeRight(r witnessv1.Right) (lease.Right, error) {
 	switch r {
 	case witnessv1.Right_RIGHT_SOLE:
-		return hold.RightSole, nil
+		return lease.RightSole, nil
 	case witnessv1.Right_RIGHT_LEASED:
-		return hold.RightLeased, nil
+		return lease.RightLeased, nil
 	default:
-		return hold.RightUnknown, unknownValue("right", r)
+		return lease.RightUnknown, unknownValue("right", r)
 	}
 }
 
@@ -318,75 +317,75 @@ func decodeMode(m witnessv1.Mode) (bool, error) {
 
 // decodeProcedure returns what the running operation requires of the primary. Both hosts receive it: the mirror
 // relays a release request, and refuses leases while they are withheld.
-func decodeProcedure(p *witnessv1.Procedure) (hold.Order, hold.Epoch, error) {
+func decodeProcedure(p *witnessv1.Procedure) (lease.Order, lease.Epoch, error) {
 	if p == nil {
-		return hold.OrderNone, 0, nil
+		return lease.OrderNone, 0, nil
 	}
 	asked, err := ProcedureOrder(p.GetKind(), p.GetStep())
-	return asked, hold.Epoch(p.GetEpoch()), err
+	return asked, lease.Epoch(p.GetEpoch()), err
 }
 
 // ProcedureOrder returns what a procedure's step requires of the primary. It knows no reclones and upgrades: the
 // witness sends only their tasks.
-func ProcedureOrder(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Order, error) {
+func ProcedureOrder(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (lease.Order, error) {
 	switch step {
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE, witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD,
 		witnessv1.ProcedureStep_PROCEDURE_STEP_FENCE, witnessv1.ProcedureStep_PROCEDURE_STEP_PROMOTE,
 		witnessv1.ProcedureStep_PROCEDURE_STEP_UNMANAGE, witnessv1.ProcedureStep_PROCEDURE_STEP_RESTART,
 		witnessv1.ProcedureStep_PROCEDURE_STEP_EXPOSE:
 	default:
-		return hold.OrderNone, unknownValue("procedure step", step)
+		return lease.OrderNone, unknownValue("procedure step", step)
 	}
 	switch kind {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER:
 		if step == witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE {
-			return hold.OrderHandOver, nil
+			return lease.OrderHandOver, nil
 		}
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED:
 		return askForced(step), nil
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA:
-		if askForced(step) == hold.OrderRelease {
-			return hold.OrderRelease, nil
+		if askForced(step) == lease.OrderRelease {
+			return lease.OrderRelease, nil
 		}
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE:
 		if step == witnessv1.ProcedureStep_PROCEDURE_STEP_EXPOSE {
-			return hold.OrderExpose, nil
+			return lease.OrderExpose, nil
 		}
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER: // see decodeSiteOrder
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE:
 		if step == witnessv1.ProcedureStep_PROCEDURE_STEP_UNMANAGE {
-			return hold.OrderUnmanage, nil
+			return lease.OrderUnmanage, nil
 		}
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER, witnessv1.ProcedureKind_PROCEDURE_KIND_REINSTATE,
 		witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART: // the answer identifies the database process to stop
 	default:
-		return hold.OrderNone, unknownValue("procedure kind", kind)
+		return lease.OrderNone, unknownValue("procedure kind", kind)
 	}
-	return hold.OrderNone, nil
+	return lease.OrderNone, nil
 }
 
 // askForced also requests a release while the fencing command runs: a primary that steps down makes it
 // unnecessary.
-func askForced(step witnessv1.ProcedureStep) hold.Order {
+func askForced(step witnessv1.ProcedureStep) lease.Order {
 	switch step {
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE, witnessv1.ProcedureStep_PROCEDURE_STEP_FENCE:
-		return hold.OrderRelease
+		return lease.OrderRelease
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD:
-		return hold.OrderWithhold
+		return lease.OrderWithhold
 	default:
-		return hold.OrderNone
+		return lease.OrderNone
 	}
 }
 
-func decodeTiming(p *witnessv1.Policy) hold.Timing {
-	return hold.Timing{
+func decodeTiming(p *witnessv1.Policy) lease.Timing {
+	return lease.Timing{
 		Heartbeat: p.GetHeartbeat().AsDuration(), Lease: p.GetLease().AsDuration(),
 		Guard: p.GetGuard().AsDuration(), MirrorTimeout: p.GetMirrorTimeout().AsDuration(),
 	}
 }
 
-func decodePeer(m *witnessv1.Member) hold.Peer {
-	return hold.Peer{
+func decodePeer(m *witnessv1.Member) lease.Peer {
+	return lease.Peer{
 		Host: m.GetHost(), Instance: m.GetInstance(), LinkAddress: m.GetLinkAddress(),
 		ServiceAddress: m.GetServiceAddress(), SystemID: m.GetSystemId(),
 	}

@@ -11,22 +11,22 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"pgregory.net/rapid"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // TestAsks lists every request that an operation makes of the hosts. Unlisted steps request nothing.
 func TestAsks(t *testing.T) {
-	want := map[string]hold.Order{
-		"SWITCHOVER RELEASE":     hold.OrderHandOver,
-		"FORCED RELEASE":         hold.OrderRelease,
-		"FORCED FENCE":           hold.OrderRelease,
-		"FORCED WITHHOLD":        hold.OrderWithhold,
-		"REMOVE UNMANAGE":        hold.OrderUnmanage,
-		"EXCHANGE EXPOSE":        hold.OrderExpose,
-		"FORCED_REPLICA RELEASE": hold.OrderRelease,
-		"FORCED_REPLICA FENCE":   hold.OrderRelease,
+	want := map[string]lease.Order{
+		"SWITCHOVER RELEASE":     lease.OrderHandOver,
+		"FORCED RELEASE":         lease.OrderRelease,
+		"FORCED FENCE":           lease.OrderRelease,
+		"FORCED WITHHOLD":        lease.OrderWithhold,
+		"REMOVE UNMANAGE":        lease.OrderUnmanage,
+		"EXCHANGE EXPOSE":        lease.OrderExpose,
+		"FORCED_REPLICA RELEASE": lease.OrderRelease,
+		"FORCED_REPLICA FENCE":   lease.OrderRelease,
 	}
 	for kind := range witnessv1.ProcedureKind_name {
 		for step := range witnessv1.ProcedureStep_name {
@@ -48,7 +48,7 @@ func TestAsks(t *testing.T) {
 			}
 		}
 	}
-	if got, epoch, err := decodeProcedure(nil); got != hold.OrderNone || epoch != 0 || err != nil {
+	if got, epoch, err := decodeProcedure(nil); got != lease.OrderNone || epoch != 0 || err != nil {
 		t.Errorf("no procedure: %v, %d, %v", got, epoch, err)
 	}
 }
@@ -103,11 +103,11 @@ func TestMute(t *testing.T) {
 		},
 		{
 			"an oversized primary name",
-			func(m *witnessv1.PairAnswer) { m.Primary = strings.Repeat("x", wire.MaxName+1) }, "the primary is 129 bytes",
+			func(m *witnessv1.PairAnswer) { m.Primary = strings.Repeat("x", transport.MaxName+1) }, "the primary is 129 bytes",
 		},
 		{
 			"an oversized address",
-			func(m *witnessv1.PairAnswer) { m.Partner.LinkAddress = strings.Repeat("x", wire.MaxAddress+1) }, "address",
+			func(m *witnessv1.PairAnswer) { m.Partner.LinkAddress = strings.Repeat("x", transport.MaxAddress+1) }, "address",
 		},
 	}
 	for _, tt := range tests {
@@ -119,7 +119,7 @@ func TestMute(t *testing.T) {
 				t.Errorf("error %v, want %q", err, tt.want)
 			}
 			want := PairAnswer{Pair: "p-1", Name: "sales", Instance: "main", Mute: true}
-			want.Says = hold.WitnessResponse{Term: 7, Name: "sales", Refused: "NO"}
+			want.Says = lease.WitnessResponse{Term: 7, Name: "sales", Refused: "NO"}
 			if tt.want != "" {
 				want.Says.Refused = RefusedNotUnderstood
 			}
@@ -133,7 +133,7 @@ func TestMute(t *testing.T) {
 // TestAnswerWithoutNames: entries without a valid name are dropped, and the rest of the answer is kept.
 func TestAnswerWithoutNames(t *testing.T) {
 	long := goodAnswer()
-	long.Pair = strings.Repeat("x", wire.MaxName+1)
+	long.Pair = strings.Repeat("x", transport.MaxName+1)
 	m := &witnessv1.Answer{
 		Sequence: 1, Term: 2, Pairs: []*witnessv1.PairAnswer{nil, long, goodAnswer()},
 		Removed: []string{"", "p-9", long.Pair},
@@ -161,15 +161,15 @@ func TestTotal(t *testing.T) {
 		_ = problems
 		r := &witnessv1.LinkRequest{}
 		randomizeFields(t, r.ProtoReflect(), 3)
-		says := wire.DecodePartnerPairs(r.GetPairs())
-		if wire.CheckPairs(r.GetPairs()) == nil {
+		says := transport.DecodePartnerPairs(r.GetPairs())
+		if transport.CheckPairs(r.GetPairs()) == nil {
 			for _, s := range says {
 				if s.Lease < 0 || s.Longest < 0 || s.Pair == "" {
 					t.Errorf("passed: %+v", s)
 				}
 			}
 		}
-		_ = wire.EncodePartnerPairs(says)
+		_ = transport.EncodePartnerPairs(says)
 	})
 }
 

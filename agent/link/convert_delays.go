@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/timing"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 

@@ -2,8 +2,8 @@ package link
 
 import (
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -11,7 +11,7 @@ import (
 type LocalData struct {
 	engine.LocalData
 	Err string // why the look has failed
-	// DisposableTables and Check are those of the [hold.LocalDataOrder] that it answers.
+	// DisposableTables and Check are those of the [lease.LocalDataOrder] that it answers.
 	DisposableTables, Check string
 }
 
@@ -20,21 +20,21 @@ func encodeLocalData(d *LocalData) *witnessv1.LocalData {
 		return nil
 	}
 	m := &witnessv1.LocalData{
-		Incomplete: d.Incomplete, Error: wire.LimitText(d.Err), DisposableTables: d.DisposableTables, Check: d.Check,
+		Incomplete: d.Incomplete, Error: transport.LimitText(d.Err), DisposableTables: d.DisposableTables, Check: d.Check,
 		HasUnlogged: d.HasUnlogged,
 	}
 	for _, name := range d.Tables {
-		m.Tables = append(m.Tables, wire.LimitText(name))
+		m.Tables = append(m.Tables, transport.LimitText(name))
 	}
 	for _, name := range d.Slots {
-		m.Slots = append(m.Slots, wire.LimitText(name))
+		m.Slots = append(m.Slots, transport.LimitText(name))
 	}
 	return m
 }
 
-func decodeLocalDataOrder(m *witnessv1.PairAnswer) hold.LocalDataOrder {
+func decodeLocalDataOrder(m *witnessv1.PairAnswer) lease.LocalDataOrder {
 	check := m.GetLocalDataCheck()
-	return hold.LocalDataOrder{
+	return lease.LocalDataOrder{
 		DisposableTables: m.GetPolicy().GetDisposableTables(), Check: check.GetId(), KeepsSlots: check.GetKeepsSlots(),
 	}
 }

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -21,48 +21,48 @@ func encodeLag(l ReplicaLag) *witnessv1.ReplicaLag {
 		return nil
 	}
 	return &witnessv1.ReplicaLag{
-		Replayed: wire.EncodeDuration(l.Replayed), Missing: wire.EncodeDuration(l.Missing),
-		Contact: wire.EncodeDuration(l.Contact),
+		Replayed: transport.EncodeDuration(l.Replayed), Missing: transport.EncodeDuration(l.Missing),
+		Contact: transport.EncodeDuration(l.Contact),
 	}
 }
 
 // encodeRoster omits the addresses, which each host announces itself.
-func encodeRoster(r *hold.Roster) []*witnessv1.Replica {
+func encodeRoster(r *lease.Roster) []*witnessv1.Replica {
 	var out []*witnessv1.Replica
 	for _, h := range r.All() {
 		out = append(out, &witnessv1.Replica{
-			Member: &witnessv1.Member{Host: wire.ToUTF8(h.Host), Instance: wire.ToUTF8(h.Instance)},
-			Spare:  h.Spare, Delay: wire.EncodeDuration(h.Delay),
+			Member: &witnessv1.Member{Host: transport.ToUTF8(h.Host), Instance: transport.ToUTF8(h.Instance)},
+			Spare:  h.Spare, Delay: transport.EncodeDuration(h.Delay),
 		})
 	}
 	return out
 }
 
-func decodeRoster(list []*witnessv1.Replica) *hold.Roster {
+func decodeRoster(list []*witnessv1.Replica) *lease.Roster {
 	if len(list) == 0 {
 		return nil
 	}
-	roster := make(hold.Roster, len(list))
+	roster := make(lease.Roster, len(list))
 	for i, m := range list {
-		roster[i] = hold.Host{Peer: decodePeer(m.GetMember()), Spare: m.GetSpare(), Delay: m.GetDelay().AsDuration()}
+		roster[i] = lease.Host{Peer: decodePeer(m.GetMember()), Spare: m.GetSpare(), Delay: m.GetDelay().AsDuration()}
 	}
 	return &roster
 }
 
-func encodeSiteRequest(r hold.SiteRequest) witnessv1.SiteRequest {
+func encodeSiteRequest(r lease.SiteRequest) witnessv1.SiteRequest {
 	switch r {
-	case hold.SiteRequestArm:
+	case lease.SiteRequestArm:
 		return witnessv1.SiteRequest_SITE_REQUEST_ARM
-	case hold.SiteRequestDisarm:
+	case lease.SiteRequestDisarm:
 		return witnessv1.SiteRequest_SITE_REQUEST_DISARM
-	case hold.SiteRequestNone:
+	case lease.SiteRequestNone:
 	}
 	return witnessv1.SiteRequest_SITE_REQUEST_UNSPECIFIED
 }
 
-func decodeSiteOrder(m *witnessv1.PairAnswer) hold.SiteOrder {
+func decodeSiteOrder(m *witnessv1.PairAnswer) lease.SiteOrder {
 	p := m.GetProcedure()
-	return hold.SiteOrder{
+	return lease.SiteOrder{
 		Limit: m.GetPolicy().GetSiteFailover().AsDuration(), Standby: m.GetSiteStandby(), Armed: m.GetSiteArmed(),
 		Withheld: p.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER &&
 			p.GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD,
@@ -70,35 +70,35 @@ func decodeSiteOrder(m *witnessv1.PairAnswer) hold.SiteOrder {
 }
 
 // checkRoster rejects a roster in which hold could not look up the members.
-func checkRoster(s hold.WitnessResponse) error {
+func checkRoster(s lease.WitnessResponse) error {
 	if s.Hosts == nil {
 		return nil
 	}
-	if n := len(*s.Hosts); n > wire.MaxHosts {
-		return wire.Malformed("%d hosts, more than %d", n, wire.MaxHosts)
+	if n := len(*s.Hosts); n > transport.MaxHosts {
+		return transport.Malformed("%d hosts, more than %d", n, transport.MaxHosts)
 	}
 	listed := map[string]bool{}
 	for _, h := range *s.Hosts {
-		err := cmp.Or(wire.CheckName("a host's name", h.Host), checkPeer(h.Peer), wire.CheckLength("delay", h.Delay))
+		err := cmp.Or(transport.CheckName("a host's name", h.Host), checkPeer(h.Peer), transport.CheckLength("delay", h.Delay))
 		if err != nil {
 			return err
 		}
 		if listed[h.Host] {
-			return wire.Malformed("host %s is listed twice", h.Host)
+			return transport.Malformed("host %s is listed twice", h.Host)
 		}
 		listed[h.Host] = true
 	}
 	if !listed[s.Primary] || !listed[s.Mirror] {
-		return wire.Malformed("the list of hosts lacks the primary or the mirror")
+		return transport.Malformed("the list of hosts lacks the primary or the mirror")
 	}
 	return nil
 }
 
 // checkSiteOrder rejects an order under which a site-armed primary would serve without a site lease (rule R23).
-func checkSiteOrder(o hold.SiteOrder) error {
+func checkSiteOrder(o lease.SiteOrder) error {
 	if o.Armed && (o.Standby == "" || o.Limit == 0) {
-		return wire.Malformed("site-armed without a standby or a limit")
+		return transport.Malformed("site-armed without a standby or a limit")
 	}
 	return cmp.Or(
-		wire.CheckOptionalName("the site standby", o.Standby), wire.CheckLength("policy: site failover", o.Limit))
+		transport.CheckOptionalName("the site standby", o.Standby), transport.CheckLength("policy: site failover", o.Limit))
 }

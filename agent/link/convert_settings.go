@@ -2,8 +2,8 @@ package link
 
 import (
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/settingscheck"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -28,13 +28,13 @@ func sharedState(r engine.SharedState) *witnessv1.SharedState {
 	}
 }
 
-func decodeSettingsCheck(m *witnessv1.SettingsCheck) *settingscheck.Order {
+func decodeSettingsCheck(m *witnessv1.SettingsCheck) *protocol.SettingsOrder {
 	if m == nil {
 		return nil
 	}
-	order := &settingscheck.Order{ID: m.GetId(), Rules: m.GetRules()}
+	order := &protocol.SettingsOrder{ID: m.GetId(), Rules: m.GetRules()}
 	for _, one := range m.GetSettings() {
-		order.Settings = append(order.Settings, settingscheck.Setting{Name: one.GetName(), Value: one.GetValue()})
+		order.Settings = append(order.Settings, protocol.Setting{Name: one.GetName(), Value: one.GetValue()})
 	}
 	return order
 }
@@ -42,7 +42,7 @@ func decodeSettingsCheck(m *witnessv1.SettingsCheck) *settingscheck.Order {
 // maxCheckMessages keeps a dry run from inflating the heartbeats, which also carry the requests for leases.
 const maxCheckMessages = 16
 
-func encodeSettingsCheck(r *settingscheck.Result) *witnessv1.SettingsCheckResult {
+func encodeSettingsCheck(r *protocol.SettingsResult) *witnessv1.SettingsCheckResult {
 	if r == nil {
 		return nil
 	}
@@ -53,7 +53,7 @@ func encodeSettingsCheck(r *settingscheck.Result) *witnessv1.SettingsCheckResult
 func limitTexts(list []string) []string {
 	out := make([]string, len(list))
 	for i, t := range list {
-		out[i] = wire.LimitText(t)
+		out[i] = transport.LimitText(t)
 	}
 	return out
 }

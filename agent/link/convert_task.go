@@ -1,25 +1,25 @@
 package link
 
 import (
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func decodeTask(m *witnessv1.TaskOrder) (task.Order, error) {
+func decodeTask(m *witnessv1.TaskOrder) (protocol.TaskOrder, error) {
 	if _, known := witnessv1.TaskKind_name[int32(m.GetKind())]; !known {
-		return task.Order{}, unknownValue("task", m.GetKind())
+		return protocol.TaskOrder{}, unknownValue("task", m.GetKind())
 	}
-	return task.Order{
-		Kind: task.Kind(m.GetKind()), Procedure: wire.LimitText(m.GetProcedure()), Version: m.GetVersion(),
+	return protocol.TaskOrder{
+		Kind: protocol.TaskKind(m.GetKind()), Procedure: transport.LimitText(m.GetProcedure()), Version: m.GetVersion(),
 	}, nil
 }
 
-func encodeTaskResult(r task.Result) *witnessv1.TaskResult {
-	if r == (task.Result{}) {
+func encodeTaskResult(r protocol.TaskResult) *witnessv1.TaskResult {
+	if r == (protocol.TaskResult{}) {
 		return nil
 	}
-	return &witnessv1.TaskResult{Error: wire.LimitText(r.Err), Order: &witnessv1.TaskOrder{
-		Kind: witnessv1.TaskKind(r.Order.Kind), Procedure: wire.ToUTF8(r.Order.Procedure), Version: r.Order.Version,
+	return &witnessv1.TaskResult{Error: transport.LimitText(r.Err), Order: &witnessv1.TaskOrder{
+		Kind: witnessv1.TaskKind(r.Order.Kind), Procedure: transport.ToUTF8(r.Order.Procedure), Version: r.Order.Version,
 	}}
 }

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"pgregory.net/rapid"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	"github.com/witnessd/witnessd/internal/pulse"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -118,14 +118,14 @@ func TestHeartbeatIsWhole(t *testing.T) {
 
 // TestSaysAreWhole: no field of a partner message is omitted, in either direction.
 func TestSaysAreWhole(t *testing.T) {
-	var says hold.PartnerMessage
+	var says lease.PartnerMessage
 	fillFields(reflect.ValueOf(&says).Elem())
-	m := wire.EncodePartnerPairs([]hold.PartnerMessage{says})[0]
+	m := transport.EncodePartnerPairs([]lease.PartnerMessage{says})[0]
 	// only sent to the witness.
 	if forgotten := unsetFields(m.ProtoReflect()); fmt.Sprint(forgotten) != "[witness.v1.Warning.host]" {
 		t.Errorf("not converted: %v", forgotten)
 	}
-	if got := wire.EncodePartnerPairs(wire.DecodePartnerPairs([]*witnessv1.PartnerSays{m}))[0]; !proto.Equal(got, m) {
+	if got := transport.EncodePartnerPairs(transport.DecodePartnerPairs([]*witnessv1.PartnerSays{m}))[0]; !proto.Equal(got, m) {
 		t.Errorf("round trip: got %v, want %v", got, m)
 	}
 }
@@ -177,9 +177,9 @@ func TestNoFieldOfAReportIsForgotten(t *testing.T) {
 
 // TestNoFieldOfSaysIsForgotten does the same for a round trip of a partner message.
 func TestNoFieldOfSaysIsForgotten(t *testing.T) {
-	var says hold.PartnerMessage
+	var says lease.PartnerMessage
 	fillFields(reflect.ValueOf(&says).Elem())
-	got := wire.DecodePartnerPairs(wire.EncodePartnerPairs([]hold.PartnerMessage{says}))[0]
+	got := transport.DecodePartnerPairs(transport.EncodePartnerPairs([]lease.PartnerMessage{says}))[0]
 	visitLeaves(reflect.ValueOf(got), "", func(field string, v reflect.Value) {
 		if v.IsZero() != onlyHere(field) {
 			t.Errorf("%s came back: %t", field, !v.IsZero())
@@ -190,7 +190,7 @@ func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 // TestNoFieldOfTheRecordIsForgotten: every field that hold needs from the witness is converted.
 func TestNoFieldOfTheRecordIsForgotten(t *testing.T) {
 	got, problems := decodeAnswer(&witnessv1.Answer{
-		Term: 7, ReportInterval: wire.EncodeDuration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
+		Term: 7, ReportInterval: transport.EncodeDuration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
 	})
 	if len(problems) > 0 {
 		t.Fatal(problems)
@@ -319,37 +319,37 @@ func changeField(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 
 func TestSaysThereAndBack(t *testing.T) {
 	length := rapid.Custom(func(t *rapid.T) time.Duration { return time.Duration(rapid.Int64().Draw(t, "ns")) })
-	engine := rapid.Custom(func(t *rapid.T) hold.Observation {
-		return hold.Observation{
-			Running: rapid.Bool().Draw(t, "running"), Role: hold.Role(rapid.IntRange(0, 2).Draw(t, "role")),
+	engine := rapid.Custom(func(t *rapid.T) lease.Observation {
+		return lease.Observation{
+			Running: rapid.Bool().Draw(t, "running"), Role: lease.Role(rapid.IntRange(0, 2).Draw(t, "role")),
 			SystemID: rapid.String().Draw(t, "system id"), Timeline: rapid.Uint64().Draw(t, "timeline"),
 			Position:       rapid.Uint64().Draw(t, "position"),
 			MirrorAttached: rapid.Bool().Draw(t, "attached"), MirrorFlushed: rapid.Uint64().Draw(t, "flushed"),
-			Commits:   hold.Commits(rapid.IntRange(0, 2).Draw(t, "commits")),
+			Commits:   lease.Commits(rapid.IntRange(0, 2).Draw(t, "commits")),
 			Following: rapid.Bool().Draw(t, "following"), Promotable: rapid.Bool().Draw(t, "promotable"),
 			Replayed: rapid.Uint64().Draw(t, "replayed"),
-			Shown: hold.Shown{
-				NotPromotable: rapid.StringN(0, -1, wire.MaxText).Draw(t, "why not"),
-				Step:          rapid.StringN(0, -1, wire.MaxText).Draw(t, "step"),
+			Shown: lease.Shown{
+				NotPromotable: rapid.StringN(0, -1, transport.MaxText).Draw(t, "why not"),
+				Step:          rapid.StringN(0, -1, transport.MaxText).Draw(t, "step"),
 			},
 		}
 	})
-	says := rapid.Custom(func(t *rapid.T) hold.PartnerMessage {
-		return hold.PartnerMessage{
-			Pair: rapid.String().Draw(t, "pair"), Epoch: hold.Epoch(rapid.Uint64().Draw(t, "epoch")),
+	says := rapid.Custom(func(t *rapid.T) lease.PartnerMessage {
+		return lease.PartnerMessage{
+			Pair: rapid.String().Draw(t, "pair"), Epoch: lease.Epoch(rapid.Uint64().Draw(t, "epoch")),
 			Primary:  rapid.String().Draw(t, "primary"),
-			Revision: hold.Revision(rapid.Uint64().Draw(t, "revision")),
-			Longest:  length.Draw(t, "longest"), Released: hold.Epoch(rapid.Uint64().Draw(t, "released")),
+			Revision: lease.Revision(rapid.Uint64().Draw(t, "revision")),
+			Longest:  length.Draw(t, "longest"), Released: lease.Epoch(rapid.Uint64().Draw(t, "released")),
 			ReleasedEverything: rapid.Bool().Draw(t, "everything"), AskLease: rapid.Bool().Draw(t, "ask"),
-			Lease: length.Draw(t, "lease"), Refused: rapid.StringN(0, -1, wire.MaxText).Draw(t, "refused"),
-			ReleaseAsked: hold.Epoch(rapid.Uint64().Draw(t, "release asked")), Engine: engine.Draw(t, "engine"),
+			Lease: length.Draw(t, "lease"), Refused: rapid.StringN(0, -1, transport.MaxText).Draw(t, "refused"),
+			ReleaseAsked: lease.Epoch(rapid.Uint64().Draw(t, "release asked")), Engine: engine.Draw(t, "engine"),
 			PausesPoolers: rapid.Bool().Draw(t, "pauses"),
-			GateAddress:   rapid.StringN(0, -1, wire.MaxAddress).Draw(t, "gate"), Serving: rapid.Bool().Draw(t, "serving"),
+			GateAddress:   rapid.StringN(0, -1, transport.MaxAddress).Draw(t, "gate"), Serving: rapid.Bool().Draw(t, "serving"),
 		}
 	})
 	rapid.Check(t, func(t *rapid.T) {
 		want := rapid.SliceOf(says).Draw(t, "says")
-		raw, err := proto.Marshal(&witnessv1.LinkRequest{Pairs: wire.EncodePartnerPairs(want)})
+		raw, err := proto.Marshal(&witnessv1.LinkRequest{Pairs: transport.EncodePartnerPairs(want)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -357,7 +357,7 @@ func TestSaysThereAndBack(t *testing.T) {
 		if err := proto.Unmarshal(raw, &m); err != nil {
 			t.Fatal(err)
 		}
-		if got := wire.DecodePartnerPairs(m.GetPairs()); len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
+		if got := transport.DecodePartnerPairs(m.GetPairs()); len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})
@@ -368,10 +368,10 @@ func TestReportKeepsItsValues(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := PairReport{OtherRight: rapid.Bool().Draw(t, "other"), FenceLevel: rapid.String().Draw(t, "fence")}
 		p.Pair = rapid.String().Draw(t, "pair")
-		p.Epoch = hold.Epoch(rapid.Uint64().Draw(t, "epoch"))
+		p.Epoch = lease.Epoch(rapid.Uint64().Draw(t, "epoch"))
 		p.Promise = time.Duration(rapid.Int64().Draw(t, "promise"))
 		p.ServesFor = time.Duration(rapid.Int64Min(-1).Draw(t, "serves for"))
-		p.Request = hold.Request(rapid.IntRange(0, 2).Draw(t, "request"))
+		p.Request = lease.Request(rapid.IntRange(0, 2).Draw(t, "request"))
 		m := pairReport(p)
 		if m.GetPair() != p.Pair || m.GetEpoch() != uint64(p.Epoch) || m.GetOtherRight() != p.OtherRight ||
 			m.GetPromise().AsDuration() != p.Promise || m.GetServesFor().AsDuration() != p.ServesFor ||
@@ -383,7 +383,7 @@ func TestReportKeepsItsValues(t *testing.T) {
 
 // TestEndlessRight: "no expiry" must not be converted to "no lease".
 func TestEndlessRight(t *testing.T) {
-	m := pairReport(PairReport{Report: hold.Report{Serving: true, ServesFor: -1}})
+	m := pairReport(PairReport{Report: lease.Report{Serving: true, ServesFor: -1}})
 	if got := m.GetServesFor().AsDuration(); got >= 0 {
 		t.Errorf("got %v, want something negative", got)
 	}
@@ -392,19 +392,19 @@ func TestEndlessRight(t *testing.T) {
 // TestText: a database's messages may have any encoding and length.
 func TestText(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := string(rapid.SliceOfN(rapid.Byte(), 0, 3*wire.MaxText).Draw(t, "bytes"))
-		got := wire.LimitText(s)
-		if !utf8.ValidString(got) || len(got) > wire.MaxText {
+		s := string(rapid.SliceOfN(rapid.Byte(), 0, 3*transport.MaxText).Draw(t, "bytes"))
+		got := transport.LimitText(s)
+		if !utf8.ValidString(got) || len(got) > transport.MaxText {
 			t.Errorf("%d bytes became %q", len(s), got)
 		}
 	})
-	if got, want := wire.LimitText("x"+strings.Repeat("é", wire.MaxText)),
-		"x"+strings.Repeat("é", wire.MaxText/2-1); got != want {
-		t.Errorf("truncated to %d bytes, want %d whole characters", len(got), wire.MaxText/2)
+	if got, want := transport.LimitText("x"+strings.Repeat("é", transport.MaxText)),
+		"x"+strings.Repeat("é", transport.MaxText/2-1); got != want {
+		t.Errorf("truncated to %d bytes, want %d whole characters", len(got), transport.MaxText/2)
 	}
 	latin := "connexion refus\xe9e"
-	m := heartbeatRequest(Heartbeat{Pairs: []PairReport{{Report: hold.Report{
-		Complaint: latin, Engine: hold.Observation{SystemID: latin, Shown: hold.Shown{NotPromotable: latin}},
+	m := heartbeatRequest(Heartbeat{Pairs: []PairReport{{Report: lease.Report{
+		Complaint: latin, Engine: lease.Observation{SystemID: latin, Shown: lease.Shown{NotPromotable: latin}},
 	}}}})
 	if _, err := proto.Marshal(m); err != nil {
 		t.Errorf("a heartbeat with Latin-1 text cannot be sent: %v", err)
@@ -412,18 +412,18 @@ func TestText(t *testing.T) {
 }
 
 func TestPace(t *testing.T) {
-	var p wire.RetryBackoff
+	var p transport.RetryBackoff
 	for i := range 100 {
 		d := p.NextDelay(false, false)
-		longest := min(wire.MaxDelay, wire.MinDelay<<min(i+1, 20))
+		longest := min(transport.MaxDelay, transport.MinDelay<<min(i+1, 20))
 		if d < longest/2 || d >= longest {
 			t.Errorf("failure %d: %v, want from %v to %v", i+1, d, longest/2, longest)
 		}
 	}
-	if d := p.NextDelay(true, false); d >= 2*wire.MinDelay {
+	if d := p.NextDelay(true, false); d >= 2*transport.MinDelay {
 		t.Errorf("after it was up for a while: %v", d)
 	}
-	if d := p.NextDelay(true, true); d < wire.RefusedDelay {
+	if d := p.NextDelay(true, true); d < transport.RefusedDelay {
 		t.Errorf("after a refusal: %v", d)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // An agent keeps two sessions: one with the leader, and one with another node as a reserve. It dials one node at a

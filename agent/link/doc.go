@@ -1,5 +1,5 @@
 // Package link connects an agent to the witness nodes ([Witness]); package partner connects it to other agents.
-// It converts between protobuf messages and the values of agent/hold, maintains connections, and makes no
+// It converts between protobuf messages and the values of agent/lease, maintains connections, and makes no
 // decisions.
 //
 // # What it promises

@@ -3,7 +3,7 @@ package link
 import (
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -11,8 +11,8 @@ import (
 // must not become preferred, because it would never send another heartbeat.
 func TestAnswerOfADroppedSession(t *testing.T) {
 	w := NewWitness(WitnessOptions{})
-	other := wire.NewOutbox[*witnessv1.SessionRequest]()
-	dropped := &session{witness: w, endpoint: "n1:1", out: wire.NewOutbox[*witnessv1.SessionRequest]()}
+	other := transport.NewOutbox[*witnessv1.SessionRequest]()
+	dropped := &session{witness: w, endpoint: "n1:1", out: transport.NewOutbox[*witnessv1.SessionRequest]()}
 	dropped.stop = func(error) {}
 	w.sessions["n1:1"] = dropped
 	w.sessions["n2:1"] = &session{witness: w, endpoint: "n2:1", out: other}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -56,7 +56,7 @@ func (w *Witness) Endpoints() []string {
 }
 
 // activateSession makes a session available for heartbeats.
-func (w *Witness) activateSession(s *session, m *witnessv1.Welcome, out wire.Outbox[*witnessv1.SessionRequest]) {
+func (w *Witness) activateSession(s *session, m *witnessv1.Welcome, out transport.Outbox[*witnessv1.SessionRequest]) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s.paused != nil {
@@ -99,8 +99,8 @@ func (w *Witness) applyWelcomeLocked(s *session, m *witnessv1.Welcome) {
 func usableNodes(m *witnessv1.Welcome) []*witnessv1.WitnessNode {
 	var nodes []*witnessv1.WitnessNode
 	for _, n := range m.GetNodes() {
-		bad := wire.CheckName("node", n.GetId()) != nil || wire.CheckAddress(n.GetApiAddress()) != nil
-		if !bad && len(nodes) < wire.MaxNodes {
+		bad := transport.CheckName("node", n.GetId()) != nil || transport.CheckAddress(n.GetApiAddress()) != nil
+		if !bad && len(nodes) < transport.MaxNodes {
 			nodes = append(nodes, n)
 		}
 	}
@@ -141,7 +141,7 @@ func (w *Witness) reconcileSessions(ctx context.Context) {
 		}
 	}
 	for _, n := range named {
-		if reached[n.GetId()] == nil && w.sessions[n.GetApiAddress()] == nil && learned < wire.MaxNodes {
+		if reached[n.GetId()] == nil && w.sessions[n.GetApiAddress()] == nil && learned < transport.MaxNodes {
 			w.addSessionLocked(ctx, n.GetApiAddress(), false)
 			learned++
 			if w.missed > 0 {

@@ -8,16 +8,16 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/resolver"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 // Enroll presents a token to each node in turn until one signs the request. It returns the certificate and the
 // node's trusted CAs as PEM.
 func Enroll(
-	ctx context.Context, endpoints []string, dial wire.DialFunc, token identity.Token, host string, request []byte,
+	ctx context.Context, endpoints []string, dial transport.DialFunc, token identity.Token, host string, request []byte,
 ) (certificate, authorities []byte, err error) {
 	call := func(ctx context.Context, c witnessv1.EnrollServiceClient) error {
 		m, err := c.Enroll(ctx, &witnessv1.EnrollRequest{Token: token.String(), Host: host, Request: string(request)})
@@ -29,7 +29,7 @@ func Enroll(
 
 // Renew asks each node in turn to sign the request, authenticating as who.
 func Renew(
-	ctx context.Context, endpoints []string, dial wire.DialFunc, who *identity.Keeper, request []byte,
+	ctx context.Context, endpoints []string, dial transport.DialFunc, who *identity.Keeper, request []byte,
 ) (certificate []byte, err error) {
 	call := func(ctx context.Context, c witnessv1.EnrollServiceClient) error {
 		m, err := c.Renew(ctx, &witnessv1.RenewRequest{Request: string(request)})
@@ -75,23 +75,23 @@ const NoAuthority Refused = "NO_AUTHORITY"
 // tryEach tries the endpoints until one succeeds or refuses definitively. An error from a node that has no leader
 // or is stopping is not definitive.
 func tryEach(
-	ctx context.Context, endpoints []string, dial wire.DialFunc, who credentials.TransportCredentials,
+	ctx context.Context, endpoints []string, dial transport.DialFunc, who credentials.TransportCredentials,
 	call func(context.Context, witnessv1.EnrollServiceClient) error,
 ) error {
 	if dial == nil {
 		names := resolver.Prepare(ctx, endpoints...)
 		defer names.Close()
-		dial = wire.DialWith(names)
+		dial = transport.DialWith(names)
 	}
 	var all []error
 	for _, endpoint := range endpoints {
-		err := wire.CallOnce(ctx, endpoint, dial, who, func(ctx context.Context, c *grpc.ClientConn) error {
+		err := transport.CallOnce(ctx, endpoint, dial, who, func(ctx context.Context, c *grpc.ClientConn) error {
 			return call(ctx, witnessv1.NewEnrollServiceClient(c))
 		})
 		if err == nil {
 			return nil
 		}
-		reason, detail, refused := wire.ClassifyError(err)
+		reason, detail, refused := transport.ClassifyError(err)
 		all = append(all, fmt.Errorf("%s: %s (%w)", endpoint, detail, Refused(reason)))
 		if refused && reason != ReasonTLS { // a TLS failure concerns only that node
 			break

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -52,13 +52,13 @@ func FuzzAnswer(f *testing.F) {
 				t.Fatalf("%+v", p)
 			}
 			if p.Mute {
-				if s.Lease != 0 || s.Epoch != 0 || s.Right != hold.RightUnknown {
+				if s.Lease != 0 || s.Epoch != 0 || s.Right != lease.RightUnknown {
 					t.Fatalf("mute, but has %+v", s)
 				}
 				continue
 			}
-			if s.Lease < 0 || s.Lease > s.Longest || s.Longest > wire.MaxLength || s.Timing.Guard <= 0 ||
-				s.Timing.Lease <= s.Timing.Guard || s.Right == hold.RightUnknown || s.Forming != (s.Epoch == 0) ||
+			if s.Lease < 0 || s.Lease > s.Longest || s.Longest > transport.MaxLength || s.Timing.Guard <= 0 ||
+				s.Timing.Lease <= s.Timing.Guard || s.Right == lease.RightUnknown || s.Forming != (s.Epoch == 0) ||
 				s.Epoch > 0 && s.Primary == "" {
 				t.Fatalf("accepted %+v", s)
 			}
@@ -73,7 +73,7 @@ func FuzzWelcome(f *testing.F) {
 		return &witnessv1.WitnessNode{Id: id, ApiAddress: address}
 	}
 	many := &witnessv1.Welcome{Node: "n1"}
-	for i := range 3 * wire.MaxNodes {
+	for i := range 3 * transport.MaxNodes {
 		many.Nodes = append(many.Nodes, node("n1", "n1:"+strings.Repeat("7", i+1)))
 	}
 	for _, m := range []*witnessv1.Welcome{
@@ -94,12 +94,12 @@ func FuzzWelcome(f *testing.F) {
 			return
 		}
 		nodes := usableNodes(m)
-		if len(nodes) > wire.MaxNodes || len(nodes) > len(m.GetNodes()) {
+		if len(nodes) > transport.MaxNodes || len(nodes) > len(m.GetNodes()) {
 			t.Fatalf("%d nodes are learned of %d", len(nodes), len(m.GetNodes()))
 		}
 		for _, n := range nodes {
 			host, port, err := net.SplitHostPort(n.GetApiAddress())
-			if n.GetId() == "" || len(n.GetId()) > wire.MaxName || err != nil || host == "" || port == "" {
+			if n.GetId() == "" || len(n.GetId()) > transport.MaxName || err != nil || host == "" || port == "" {
 				t.Fatalf("learned %.300v: %v", n, err)
 			}
 		}

@@ -3,7 +3,7 @@ package link
 import (
 	"google.golang.org/grpc/codes"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/link/transport"
 )
 
 // A restore or a recovery raises the witness's generation. If the former nodes start again, there are two witnesses
@@ -34,7 +34,7 @@ func (w *Witness) recordGenerationLocked(s *session, generation *uint64) {
 		if current && other.isUp() && other.isOutdated() {
 			w.deactivateLocked(other)
 			other.nodes = nil
-			other.end(wire.NewRefusal(codes.FailedPrecondition, ReasonOlderGeneration,
+			other.end(transport.NewRefusal(codes.FailedPrecondition, ReasonOlderGeneration,
 				"node %s has generation %d, which generation %d has replaced: stop it, empty its data directory and add it again",
 				other.node, *other.generation, w.generation))
 		}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/link/partner"
-	"github.com/witnessd/witnessd/internal/identitytest"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 )
 
 // TestWhoDoesNotTakeWhom: a certificate failure is reported with its remedy, not as a broken pipe.

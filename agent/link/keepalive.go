@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/link/transport"
 )
 
 // ReserveTime and ReserveTimeout are the keepalive of witness sessions. Pings matter mainly for the reserve
@@ -18,17 +18,17 @@ const (
 	longestReserveTime = 2 * time.Minute
 )
 
-func (w *Witness) withNodes() wire.ConnOptions {
+func (w *Witness) withNodes() transport.ConnOptions {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	interval := min(ReserveTime+spreadIntervals*w.reportInterval, longestReserveTime)
 	pings := keepalive.ClientParameters{Time: interval, Timeout: ReserveTimeout}
-	return wire.ConnOptions{Open: wire.NodeOpenTimeout, Pings: pings, NewClient: w.options.NewClient}
+	return transport.ConnOptions{Open: transport.NodeOpenTimeout, Pings: pings, NewClient: w.options.NewClient}
 }
 
 // Keepalive of connections between partners. A server must allow a ping every KeepaliveMinTime.
 const (
-	KeepaliveTime    = wire.KeepaliveTime
-	KeepaliveTimeout = wire.KeepaliveTimeout
-	KeepaliveMinTime = wire.KeepaliveMinTime
+	KeepaliveTime    = transport.KeepaliveTime
+	KeepaliveTimeout = transport.KeepaliveTimeout
+	KeepaliveMinTime = transport.KeepaliveMinTime
 )

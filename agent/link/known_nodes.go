@@ -10,10 +10,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/configfile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const (
@@ -42,7 +42,7 @@ func KnownNodesFile(stateDir string) string { return filepath.Join(stateDir, age
 // LoadKnownNodes reads the file. A missing file means none.
 func LoadKnownNodes(path string) (KnownNodes, error) {
 	var known KnownNodes
-	raw, err := textfile.Read(path)
+	raw, err := configfile.Read(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return known, nil
 	}
@@ -53,7 +53,7 @@ func LoadKnownNodes(path string) (KnownNodes, error) {
 		return KnownNodes{}, fmt.Errorf("%s is damaged", path)
 	}
 	known.Learned = slices.DeleteFunc(known.Learned, func(address string) bool {
-		return wire.CheckAddress(address) != nil
+		return transport.CheckAddress(address) != nil
 	})
 	known.Learned = known.Learned[:min(len(known.Learned), maxKnownNodes)]
 	return known, nil
@@ -98,7 +98,7 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 			continue
 		}
 		raw, _ := json.Marshal(next) // encoding strings cannot fail
-		if err := safefile.Replace(path, append(raw, '\n'), true); err != nil {
+		if err := filesys.Replace(path, append(raw, '\n'), true); err != nil {
 			if !failed {
 				log.WarnContext(ctx, "could not save the witness nodes; retrying", "error", err)
 			}

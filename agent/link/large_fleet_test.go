@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -93,11 +93,11 @@ func TestRedialIsDeferred(t *testing.T) {
 // TestDialWhenUnanswered: hosts with waiting clients dial another node sooner than hosts with a partner lease.
 func TestDialWhenUnanswered(t *testing.T) {
 	for name, test := range map[string]struct {
-		report   hold.Report
+		report   lease.Report
 		from, to time.Duration
 	}{
-		"calm":         {hold.Report{Epoch: 1, Calm: true}, 25 * time.Second, 112 * time.Second},
-		"clients wait": {hold.Report{Epoch: 1, AskLease: true}, 0, 17 * time.Second},
+		"calm":         {lease.Report{Epoch: 1, Calm: true}, 25 * time.Second, 112 * time.Second},
+		"clients wait": {lease.Report{Epoch: 1, AskLease: true}, 0, 17 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t)
@@ -145,7 +145,7 @@ func TestBothNodesVanish(t *testing.T) {
 
 // primaryNeedingLease is a primary that stops unless the witness answers.
 func primaryNeedingLease() []link.PairReport {
-	return []link.PairReport{{Report: hold.Report{Known: true, Epoch: 1, AskLease: true}}}
+	return []link.PairReport{{Report: lease.Report{Known: true, Epoch: 1, AskLease: true}}}
 }
 
 // TestFirstUrgentReportGoesByBothSessions: one of them may have died during the long interval.

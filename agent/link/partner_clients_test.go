@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/internal/tickle"
+	"github.com/witnessd/witnessd/agent/routing/vip"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -18,12 +18,12 @@ type fakeTracker struct {
 	recorded chan string
 }
 
-func (f *fakeTracker) ListFor(string) (string, []tickle.Connection, bool) {
+func (f *fakeTracker) ListFor(string) (string, []vip.Connection, bool) {
 	client := netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), uint16(f.port.Load()))
-	return "p-1", []tickle.Connection{{Server: netip.MustParseAddrPort("192.0.2.9:5432"), Client: client}}, client.Port() != 0
+	return "p-1", []vip.Connection{{Server: netip.MustParseAddrPort("192.0.2.9:5432"), Client: client}}, client.Port() != 0
 }
 
-func (f *fakeTracker) Record(host, pair string, list []tickle.Connection) {
+func (f *fakeTracker) Record(host, pair string, list []vip.Connection) {
 	f.recorded <- fmt.Sprint(host, " ", pair, " ", list)
 }
 

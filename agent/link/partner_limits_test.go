@@ -12,13 +12,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/link/partner"
-	"github.com/witnessd/witnessd/internal/admission"
-	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/connlimit"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 )
 
 // callAs opens a gRPC connection to a host with the given identity.
@@ -70,15 +70,15 @@ func TestWhoMayLink(t *testing.T) {
 		},
 		{
 			name: "a node", who: identity.Identity{Kind: identity.Node, Name: "db1"}, says: "db1", code: codes.Unavailable,
-			turned: admission.FailedHandshake,
+			turned: connlimit.FailedHandshake,
 		},
 		{
 			name: "a user", who: identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "db1"}, says: "db1",
-			code: codes.Unavailable, turned: admission.FailedHandshake,
+			code: codes.Unavailable, turned: connlimit.FailedHandshake,
 		},
 		{
 			name: "a foreign CA", who: host("db1"), stranger: true, says: "db1", code: codes.Unavailable,
-			turned: admission.FailedHandshake,
+			turned: connlimit.FailedHandshake,
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -172,7 +172,7 @@ func TestFlood(t *testing.T) {
 		b := newHostAs(t, n, "db2", house.Keeper(identity.Host, "db2"))
 		defer b.end()
 		b.SetPeers(map[string]string{"db1": ""})
-		b.set(func(_ context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+		b.set(func(_ context.Context, _ string, says []lease.PartnerMessage) ([]lease.PartnerMessage, error) {
 			time.Sleep(time.Microsecond) // or virtual time would stand still
 			return says, nil
 		})

@@ -14,11 +14,11 @@ import (
 
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/tickle"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/link/partner"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/agent/routing/vip"
+	"github.com/witnessd/witnessd/internal/identity"
 )
 
 // host is one host's Partners and its recorded callbacks.
@@ -33,25 +33,25 @@ type host struct {
 	end           func()
 
 	mu        sync.Mutex
-	reply     func(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error)
+	reply     func(ctx context.Context, from string, says []lease.PartnerMessage) ([]lease.PartnerMessage, error)
 	described []byte // by itself
 }
 
 func newHost(t *testing.T, n *network, name string) *host { return newHostAs(t, n, name, nil) }
 
 // newHostAs returns a host with an identity; a nil Keeper disables authentication.
-func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper, clients ...tickle.ClientTracker) *host {
+func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper, clients ...vip.ClientTracker) *host {
 	t.Helper()
 	h := &host{name: name, address: name + ".example:7412"}
-	h.reply = func(_ context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+	h.reply = func(_ context.Context, _ string, says []lease.PartnerMessage) ([]lease.PartnerMessage, error) {
 		return says, nil
 	}
 	h.Partners = partner.NewPartners(partner.Options{
 		Host: name, Start: "start of " + name, Dial: n.dial, Identity: who, Clients: clients,
-		OnAnswer: func(partner string, sequence uint64, says []hold.PartnerMessage) {
+		OnAnswer: func(partner string, sequence uint64, says []lease.PartnerMessage) {
 			h.answers.add(fmt.Sprintf("%s %d %d", partner, sequence, len(says)))
 		},
-		OnAsk: func(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+		OnAsk: func(ctx context.Context, from string, says []lease.PartnerMessage) ([]lease.PartnerMessage, error) {
 			h.asked.add(from + " " + epochs(says))
 			h.mu.Lock()
 			reply := h.reply
@@ -82,7 +82,7 @@ func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper, clie
 	return h
 }
 
-func epochs(says []hold.PartnerMessage) string {
+func epochs(says []lease.PartnerMessage) string {
 	var s []string
 	for _, say := range says {
 		s = append(s, fmt.Sprint(say.Epoch))
@@ -92,11 +92,11 @@ func epochs(says []hold.PartnerMessage) string {
 
 // sendRequest sends a request whose epoch equals its sequence, to identify it.
 func (h *host) sendRequest(partner string, sequence uint64) {
-	h.Send(partner, sequence, []hold.PartnerMessage{{Pair: "p-1", Epoch: hold.Epoch(sequence)}})
+	h.Send(partner, sequence, []lease.PartnerMessage{{Pair: "p-1", Epoch: lease.Epoch(sequence)}})
 	synctest.Wait()
 }
 
-func (h *host) set(reply func(context.Context, string, []hold.PartnerMessage) ([]hold.PartnerMessage, error)) {
+func (h *host) set(reply func(context.Context, string, []lease.PartnerMessage) ([]lease.PartnerMessage, error)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.reply = reply
@@ -118,19 +118,19 @@ func TestPartnersTalk(t *testing.T) {
 		_, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
-		says := []hold.PartnerMessage{
+		says := []lease.PartnerMessage{
 			{
 				Pair: "p-1", Epoch: 4, Primary: "db1", Revision: 9, Longest: 3 * time.Second, Released: 3,
 				ReleasedEverything: true, AskLease: true, ReleaseAsked: 4,
-				Engine: hold.Observation{Running: true, Role: hold.RolePrimary, Position: 77, Commits: hold.CommitsHeld},
+				Engine: lease.Observation{Running: true, Role: lease.RolePrimary, Position: 77, Commits: lease.CommitsHeld},
 			},
 			{Pair: "p-2", Refused: "FORMING"},
 		}
-		var got []hold.PartnerMessage
-		b.set(func(_ context.Context, from string, asked []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+		var got []lease.PartnerMessage
+		b.set(func(_ context.Context, from string, asked []lease.PartnerMessage) ([]lease.PartnerMessage, error) {
 			expect(t, "from", from, "db1")
 			got = asked
-			return []hold.PartnerMessage{{Pair: "p-1", Epoch: 4, Lease: 3 * time.Second}}, nil
+			return []lease.PartnerMessage{{Pair: "p-1", Epoch: 4, Lease: 3 * time.Second}}, nil
 		})
 		a.Send("db2", 1, says)
 		synctest.Wait()
@@ -222,7 +222,7 @@ func TestPartnersDoNotWaitForEachOther(t *testing.T) {
 			defer b.end()
 			peers[name] = b.address
 			if name == "stuck" {
-				b.set(func(ctx context.Context, _ string, _ []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+				b.set(func(ctx context.Context, _ string, _ []lease.PartnerMessage) ([]lease.PartnerMessage, error) {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				})
@@ -253,7 +253,7 @@ func TestSlowAnswers(t *testing.T) {
 		_, a, b := newLinkedHosts(t)
 		defer b.end()
 		defer a.end()
-		b.set(func(ctx context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+		b.set(func(ctx context.Context, _ string, says []lease.PartnerMessage) ([]lease.PartnerMessage, error) {
 			if says[0].Epoch == 1 {
 				<-ctx.Done()
 				return nil, ctx.Err()
@@ -286,9 +286,9 @@ func TestBlockedPartner(t *testing.T) {
 		defer fake.serve(n, "db2.example:7412")()
 		a.SetPeers(map[string]string{"db2": "db2.example:7412"})
 		synctest.Wait()
-		says := make([]hold.PartnerMessage, 100)
+		says := make([]lease.PartnerMessage, 100)
 		for i := range says {
-			says[i] = hold.PartnerMessage{Pair: "p", Refused: strings.Repeat("x", 1000)}
+			says[i] = lease.PartnerMessage{Pair: "p", Refused: strings.Repeat("x", 1000)}
 		}
 		began := time.Now()
 		for sequence := uint64(1); sequence < 100; sequence++ {
@@ -384,11 +384,11 @@ func TestOverTCP(t *testing.T) {
 	}
 	answered := make(chan uint64, 100)
 	a := partner.NewPartners(partner.Options{
-		Host: "db1", Start: "s", OnAnswer: func(_ string, sequence uint64, _ []hold.PartnerMessage) { answered <- sequence },
+		Host: "db1", Start: "s", OnAnswer: func(_ string, sequence uint64, _ []lease.PartnerMessage) { answered <- sequence },
 	})
 	b := partner.NewPartners(partner.Options{
 		Host: "db2", Start: "s",
-		OnAsk: func(_ context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
+		OnAsk: func(_ context.Context, _ string, says []lease.PartnerMessage) ([]lease.PartnerMessage, error) {
 			return says, nil
 		},
 	})
@@ -410,7 +410,7 @@ func TestOverTCP(t *testing.T) {
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
 	for sequence := uint64(1); ctx.Err() == nil; sequence++ {
-		a.Send("db2", sequence, []hold.PartnerMessage{{Pair: "p-1"}})
+		a.Send("db2", sequence, []lease.PartnerMessage{{Pair: "p-1"}})
 		select {
 		case <-answered:
 			cancel()

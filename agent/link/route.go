@@ -3,7 +3,7 @@ package link
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // followerRouteTimeout is how long heartbeats are routed through a follower that answered before the leader did.

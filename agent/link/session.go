@@ -9,10 +9,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 type sessionStream = grpc.BidiStreamingClient[witnessv1.SessionRequest, witnessv1.SessionResponse]
@@ -25,19 +25,19 @@ type session struct {
 	stop       context.CancelCauseFunc
 
 	// Owned by the goroutine in run.
-	backoff  wire.RetryBackoff
+	backoff  transport.RetryBackoff
 	settled  <-chan time.Time // ready when the connection has been up for long enough
 	reported SessionState     // last passed to OnState
 	refused  bool             // in the last attempt
 
 	// Guarded by Witness.mu.
-	node    string                                 // the node that last responded at this endpoint
-	nodes   []*witnessv1.WitnessNode               // of its last Welcome
-	outside bool                                   // that Welcome had no leader, and the node is not a member
-	out     wire.Outbox[*witnessv1.SessionRequest] // nil unless the session is up
-	end     context.CancelCauseFunc                // cancels the current attempt and its connection
-	reached time.Time                              // when the current attempt's TCP connect succeeded, or zero
-	failed  time.Time                              // when the last attempt failed, or zero
+	node    string                                      // the node that last responded at this endpoint
+	nodes   []*witnessv1.WitnessNode                    // of its last Welcome
+	outside bool                                        // that Welcome had no leader, and the node is not a member
+	out     transport.Outbox[*witnessv1.SessionRequest] // nil unless the session is up
+	end     context.CancelCauseFunc                     // cancels the current attempt and its connection
+	reached time.Time                                   // when the current attempt's TCP connect succeeded, or zero
+	failed  time.Time                                   // when the last attempt failed, or zero
 	// answeredAtDial is Witness.answered at the time of reached.
 	answeredAtDial uint64
 	generation     *uint64 // of the last Welcome; nil: unknown
@@ -73,11 +73,11 @@ func (s *session) run(ctx context.Context) {
 			s.reported.Up = false // the next connection is reported, so that it gets a heartbeat at once
 			continue
 		}
-		reason, detail, refused := wire.ClassifyError(err)
+		reason, detail, refused := transport.ClassifyError(err)
 		s.refused = refused
 		s.reportState(SessionState{Reason: reason, Detail: detail})
 		s.witness.handleFailure(s)
-		delay := s.backoff.NextDelay(wire.HasFired(s.settled), refused)
+		delay := s.backoff.NextDelay(transport.HasFired(s.settled), refused)
 		if s.backoff.Failures >= forgetAfter && s.witness.forgetEndpoint(s) {
 			s.reportState(SessionState{Reason: reason, Detail: detail, Forgotten: true})
 			return
@@ -117,7 +117,7 @@ func (s *session) connectOnce(ctx context.Context) error {
 	open := func(ctx context.Context, conn grpc.ClientConnInterface) (sessionStream, error) {
 		return witnessv1.NewAgentServiceClient(conn).Session(ctx)
 	}
-	return wire.RunConnection(ctx, s.endpoint, s.dialSocket,
+	return transport.RunConnection(ctx, s.endpoint, s.dialSocket,
 		s.witness.options.Identity.Dialer(identity.Only(identity.Node)), s.witness.withNodes(), open, s.runStream)
 }
 
@@ -135,20 +135,20 @@ func (s *session) runStream(
 	}
 	welcome := first.GetWelcome()
 	if welcome == nil {
-		return wire.Malformed("the session's first message is not a Welcome")
+		return transport.Malformed("the session's first message is not a Welcome")
 	}
-	if err := wire.CheckOptionalName("the node's name", welcome.GetNode()); err != nil {
+	if err := transport.CheckOptionalName("the node's name", welcome.GetNode()); err != nil {
 		return err
 	}
 	opened()
-	s.settled = time.After(wire.MinStableTime)
+	s.settled = time.After(transport.MinStableTime)
 
-	out := wire.NewOutbox[*witnessv1.SessionRequest]()
+	out := transport.NewOutbox[*witnessv1.SessionRequest]()
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	defer fail(nil)
 	asIs := func(m *witnessv1.SessionRequest) *witnessv1.SessionRequest { return m }
-	beside.Go(func() { wire.SendLoop(ctx, stream, out, asIs, fail) })
+	beside.Go(func() { transport.SendLoop(ctx, stream, out, asIs, fail) })
 
 	s.witness.activateSession(s, welcome, out)
 	defer s.witness.handleDisconnect(s)
@@ -199,7 +199,7 @@ func (s *session) reportUp(ctx context.Context, beside *sync.WaitGroup) {
 		return
 	}
 	beside.Go(func() {
-		if clock.Sleep(ctx, wire.MinStableTime) == nil {
+		if clock.Sleep(ctx, transport.MinStableTime) == nil {
 			s.reportState(SessionState{Up: true})
 		}
 	})

@@ -1,14 +1,14 @@
 package link
 
-import "github.com/witnessd/witnessd/agent/link/internal/wire"
+import "github.com/witnessd/witnessd/agent/link/transport"
 
 // SessionState is the state of the connection to one endpoint.
-type SessionState = wire.SessionState
+type SessionState = transport.SessionState
 
 // Reasons in a [SessionState] that the agent defines. All others come from the peer.
 const (
-	ReasonNotReached = wire.ReasonNotReached
-	ReasonMalformed  = wire.ReasonMalformed
-	ReasonTLS        = wire.ReasonTLS
-	ReasonNotPartner = wire.ReasonNotPartner
+	ReasonNotReached = transport.ReasonNotReached
+	ReasonMalformed  = transport.ReasonMalformed
+	ReasonTLS        = transport.ReasonTLS
+	ReasonNotPartner = transport.ReasonNotPartner
 )

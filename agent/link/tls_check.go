@@ -8,19 +8,19 @@ import (
 	"google.golang.org/grpc"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/resolver"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 )
 
 // CheckTLS tests whether this host and an endpoint accept each other's certificates. It makes a health check call
 // after the handshake, because in TLS 1.3 only the first response shows a rejection. serves is the peer's health,
 // and do is the remedy for a certificate error.
 func CheckTLS(
-	ctx context.Context, endpoint string, dial wire.DialFunc, who *identity.Keeper, accept identity.Accept,
+	ctx context.Context, endpoint string, dial transport.DialFunc, who *identity.Keeper, accept identity.Accept,
 ) (serves bool, do string, err error) {
 	if dial == nil {
-		dial = wire.DialTCP
+		dial = transport.DialTCP
 	}
 	raw, err := dial(ctx, endpoint) // dial here, because gRPC would obscure the error
 	if err != nil {
@@ -28,7 +28,7 @@ func CheckTLS(
 	}
 	defer raw.Close()
 	dial = func(context.Context, string) (net.Conn, error) { return raw, nil }
-	err = wire.CallOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
+	err = transport.CallOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
 		m, err := healthv1.NewHealthClient(c).Check(ctx, &healthv1.HealthCheckRequest{})
 		serves = m.GetStatus() == healthv1.HealthCheckResponse_SERVING
 		return err
@@ -36,10 +36,10 @@ func CheckTLS(
 	if err == nil {
 		return serves, "", nil
 	}
-	if wrong, ok := errors.AsType[*wire.TLSError](err); ok {
+	if wrong, ok := errors.AsType[*transport.TLSError](err); ok {
 		do = wrong.Remedy
 	}
-	_, detail, _ := wire.ClassifyError(err)
+	_, detail, _ := transport.ClassifyError(err)
 	return false, do, errors.New(detail)
 }
 
@@ -51,8 +51,8 @@ const memberService = "witness.member"
 func IsNoMember(ctx context.Context, endpoint string, who *identity.Keeper) bool {
 	var m *healthv1.HealthCheckResponse
 	node := who.Dialer(identity.Only(identity.Node))
-	dial := wire.DialWith(resolver.FromContext(ctx))
-	err := wire.CallOnce(ctx, endpoint, dial, node, func(ctx context.Context, c *grpc.ClientConn) (err error) {
+	dial := transport.DialWith(resolver.FromContext(ctx))
+	err := transport.CallOnce(ctx, endpoint, dial, node, func(ctx context.Context, c *grpc.ClientConn) (err error) {
 		m, err = healthv1.NewHealthClient(c).Check(ctx, &healthv1.HealthCheckRequest{Service: memberService})
 		return err
 	})

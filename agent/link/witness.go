@@ -11,16 +11,15 @@ import (
 
 	"github.com/witnessd/witnessd/agent/drill"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/agent/vip"
-	"github.com/witnessd/witnessd/internal/lineage"
-	"github.com/witnessd/witnessd/internal/settingscheck"
-	"github.com/witnessd/witnessd/internal/task"
-	"github.com/witnessd/witnessd/internal/timing"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/agent/routing/vip"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 // WitnessOptions configures a [Witness]. Callbacks run concurrently on the sessions' goroutines; one that blocks
@@ -33,15 +32,15 @@ type WitnessOptions struct {
 	Version     string
 	HTTPAddress string // of the agent's own HTTP endpoints; may be empty
 
-	Endpoints []string      // host:port of nodes; the others are learned from them
-	NodesFile string        // where learned nodes are saved, see KnownNodes; empty: nowhere
-	Dial      wire.DialFunc // nil: TCP
-	Logger    *slog.Logger  // nil: none
+	Endpoints []string           // host:port of nodes; the others are learned from them
+	NodesFile string             // where learned nodes are saved, see KnownNodes; empty: nowhere
+	Dial      transport.DialFunc // nil: TCP
+	Logger    *slog.Logger       // nil: none
 	// Identity authenticates this host; nil disables authentication.
 	Identity *identity.Keeper
 	// NewClient is for the benchmark, which runs thousands of agents in one process. The default is grpc-go's
 	// client.
-	NewClient wire.ClientFunc
+	NewClient transport.ClientFunc
 	// ClusterNode marks a host that no partner can grant a lease. It dials without waiting for a slow node or for the
 	// rest of a large fleet.
 	ClusterNode bool
@@ -56,7 +55,7 @@ type WitnessOptions struct {
 
 // PairReport is one instance's part of a heartbeat.
 type PairReport struct {
-	hold.Report
+	lease.Report
 	Member     Member
 	OtherRight bool   // a lease is still held or granted under another pair ID (rule R16)
 	FenceLevel string // the strongest active level
@@ -80,19 +79,19 @@ type PairReport struct {
 
 	GateAddress string // where clients reach the gate; empty if there is none
 	SessionsCut SessionsCut
-	Checkpoint  task.Checkpoint
+	Checkpoint  protocol.TaskCheckpoint
 
-	Starting    bool           // the agent has yet to find out what the database is doing
-	Risks       []hold.Warning // what a guarantee needs and the host lacks; no operation is refused for them
+	Starting    bool            // the agent has yet to find out what the database is doing
+	Risks       []lease.Warning // what a guarantee needs and the host lacks; no operation is refused for them
 	Examination lineage.Examination
 
-	SettingsCheck *settingscheck.Result // of the dry run that the witness asks for, or nil
-	LocalData     *LocalData            // nil if the engine has none
+	SettingsCheck *protocol.SettingsResult // of the dry run that the witness asks for, or nil
+	LocalData     *LocalData               // nil if the engine has none
 }
 
 // SessionsCut counts the client sessions that the handover of an epoch has ended. It is zero if that is unknown.
 type SessionsCut struct {
-	Epoch          hold.Epoch
+	Epoch          lease.Epoch
 	Sessions, Busy uint32
 }
 
@@ -135,14 +134,14 @@ type PairAnswer struct {
 	Name     string
 	Instance string // on this host
 	// Mute means that the witness withholds the pair's state, or that part of it was not understood. Says then has
-	// only Term, Name and Refused, for display, and must not be passed to hold.Step.
+	// only Term, Name and Refused, for display, and must not be passed to lease.Step.
 	Mute bool
 	// Says has a zero Sent, because only the sender knows when the heartbeat was sent (rule R1).
-	Says hold.WitnessResponse
+	Says lease.WitnessResponse
 	// HooksRecorded is the sequence up to which this agent process's hook results are recorded. It is valid even
 	// in a mute answer.
 	HooksRecorded uint64
-	// IncumbentAge is that of [hold.Contested], in a mute answer that is refused with [hold.RefusedDuplicate].
+	// IncumbentAge is that of [lease.Contested], in a mute answer that is refused with [lease.RefusedDuplicate].
 	IncumbentAge time.Duration
 	// Shared holds the pair's shared settings; nil if this host has reported the current revision.
 	Shared *engine.Shared
@@ -150,7 +149,7 @@ type PairAnswer struct {
 	// Run is the program to run now, or zero.
 	Run ProgramOrder
 	// SettingsCheck is the dry run that the witness asks for, or nil.
-	SettingsCheck *settingscheck.Order
+	SettingsCheck *protocol.SettingsOrder
 }
 
 // Answer answers one heartbeat. The same heartbeat may be answered over several nodes.
@@ -180,9 +179,9 @@ type Witness struct {
 	options  WitnessOptions
 	hello    *witnessv1.SessionRequest
 	problems problemLog
-	running  sync.WaitGroup        // one for each session
-	welcomes wire.Outbox[struct{}] // signaled on each Welcome
-	reviews  wire.Outbox[struct{}] // signaled after reconcileSessions
+	running  sync.WaitGroup             // one for each session
+	welcomes transport.Outbox[struct{}] // signaled on each Welcome
+	reviews  transport.Outbox[struct{}] // signaled after reconcileSessions
 
 	mu       sync.Mutex
 	sessions map[string]*session // by endpoint
@@ -206,7 +205,7 @@ type Witness struct {
 // NewWitness prepares the sessions; Run opens them.
 func NewWitness(o WitnessOptions) *Witness {
 	if o.Dial == nil {
-		o.Dial = wire.DialTCP
+		o.Dial = transport.DialTCP
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -220,13 +219,13 @@ func NewWitness(o WitnessOptions) *Witness {
 	return &Witness{
 		options: o,
 		hello: &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Hello{Hello: &witnessv1.Hello{
-			Host: wire.ToUTF8(o.Host), AgentId: wire.ToUTF8(o.AgentID), Start: wire.ToUTF8(o.Start),
-			Version:     wire.ToUTF8(o.Version),
-			HttpAddress: wire.ToUTF8(o.HTTPAddress), Incarnation: wire.ToUTF8(o.Incarnation),
+			Host: transport.ToUTF8(o.Host), AgentId: transport.ToUTF8(o.AgentID), Start: transport.ToUTF8(o.Start),
+			Version:     transport.ToUTF8(o.Version),
+			HttpAddress: transport.ToUTF8(o.HTTPAddress), Incarnation: transport.ToUTF8(o.Incarnation),
 		}}},
 		problems: problemLog{log: o.Logger},
-		welcomes: wire.NewOutbox[struct{}](),
-		reviews:  wire.NewOutbox[struct{}](),
+		welcomes: transport.NewOutbox[struct{}](),
+		reviews:  transport.NewOutbox[struct{}](),
 		sessions: map[string]*session{},
 	}
 }
@@ -264,11 +263,11 @@ func (o *WitnessOptions) check() error {
 		return errors.New("no endpoints")
 	}
 	for _, endpoint := range o.Endpoints {
-		if err := wire.CheckAddress(endpoint); err != nil {
+		if err := transport.CheckAddress(endpoint); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(wire.CheckName("host", o.Host), wire.CheckName("agent id", o.AgentID), wire.CheckName("start", o.Start))
+	return cmp.Or(transport.CheckName("host", o.Host), transport.CheckName("agent id", o.AgentID), transport.CheckName("start", o.Start))
 }
 
 // Send sends a heartbeat through the preferred node, or through all nodes if there is none or an answer is
@@ -308,7 +307,7 @@ func (w *Witness) recordAnswer(s *session, m *witnessv1.Answer) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if sequence == 0 || sequence > w.sent {
-		return wire.Malformed("answer to heartbeat %d, the newest is %d", sequence, w.sent)
+		return transport.Malformed("answer to heartbeat %d, the newest is %d", sequence, w.sent)
 	}
 	if first := sequence > w.answered; s.isUp() && (first || sequence == w.answered && s.node == w.leader) {
 		w.preferred = s // prefer the leader even if a follower was faster, to spare that follower the relaying

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -334,10 +334,10 @@ func TestNewerWitness(t *testing.T) {
 		expect(t, "pairs", answers[0].Pairs, []link.PairAnswer{
 			{
 				Pair: "p-1", Name: "sales", Instance: "main",
-				Says: hold.WitnessResponse{
-					Term: 5, Revision: 7, Epoch: 2, Primary: "db1", Mirror: "db2", Right: hold.RightLeased,
+				Says: lease.WitnessResponse{
+					Term: 5, Revision: 7, Epoch: 2, Primary: "db1", Mirror: "db2", Right: lease.RightLeased,
 					Automatic: true, Name: "sales", Longest: 4 * time.Second, Lease: 3 * time.Second,
-					Timing: hold.Timing{
+					Timing: lease.Timing{
 						Heartbeat: 500 * time.Millisecond, Lease: 3 * time.Second,
 						Guard: 300 * time.Millisecond, MirrorTimeout: 2 * time.Second,
 					},
@@ -345,7 +345,7 @@ func TestNewerWitness(t *testing.T) {
 			},
 			{
 				Pair: "p-2", Name: "sales", Instance: "main", Mute: true,
-				Says: hold.WitnessResponse{Term: 5, Name: "sales", Refused: link.RefusedNotUnderstood},
+				Says: lease.WitnessResponse{Term: 5, Name: "sales", Refused: link.RefusedNotUnderstood},
 			},
 		})
 		expect(t, "lines about the pair", w.log.with("right 99 is not known"), 1)

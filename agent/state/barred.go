@@ -5,23 +5,23 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Barred determines, with the epoch file, from which other databases a primary's kernel fence bars local programs.
 type Barred struct {
 	// Confirmed are the hosts that have acknowledged this host as their primary, which it has been up to Epoch.
-	Confirmed []string   `json:"confirmed,omitempty"`
-	Epoch     hold.Epoch `json:"epoch,omitempty"`
-	Departed  []Departed `json:"departed,omitempty"` // oldest first
+	Confirmed []string    `json:"confirmed,omitempty"`
+	Epoch     lease.Epoch `json:"epoch,omitempty"`
+	Departed  []Departed  `json:"departed,omitempty"` // oldest first
 }
 
 // Departed is a host that has left the pair, and may not know it.
 type Departed struct {
-	Peer  hold.Peer    `json:"peer"`
-	Until hold.Instant `json:"until_boottime_ns"` // 0 after a reboot, which resets the clock
+	Peer  lease.Peer    `json:"peer"`
+	Until lease.Instant `json:"until_boottime_ns"` // 0 after a reboot, which resets the clock
 }
 
 // BarredFile stores an instance's Barred. It is not part of the epoch file, whose format older agents must read.
@@ -39,7 +39,7 @@ type storedBarred struct {
 
 // Load returns the zero value if the file is missing or damaged.
 func (f BarredFile) Load() Barred {
-	raw, err := safefile.Read(f.path)
+	raw, err := filesys.Read(f.path)
 	var s storedBarred
 	if err != nil || json.Unmarshal(raw, &s) != nil {
 		return Barred{}
@@ -56,11 +56,11 @@ func (f BarredFile) Load() Barred {
 // departed: a lost confirmation is repeated with the next heartbeat.
 func (f BarredFile) Write(b Barred) error {
 	if len(b.Confirmed)+len(b.Departed) == 0 {
-		return safefile.Remove(f.path)
+		return filesys.Remove(f.path)
 	}
 	raw, err := json.Marshal(storedBarred{Boot: f.boot, Barred: b})
 	if err == nil {
-		err = safefile.Replace(f.path, raw, len(b.Departed) > 0)
+		err = filesys.Replace(f.path, raw, len(b.Departed) > 0)
 	}
 	if err != nil {
 		return fmt.Errorf("save the barred hosts: %w", err)

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // A boot lasts as long as the host's processes, its fence and the origin of its clock. Marks, flags and the incarnation
@@ -45,7 +45,7 @@ func (m Store) nameBoot() string {
 	if m.current == "" || m.current == kernel {
 		return m.current
 	}
-	if raw, err := safefile.Read(m.bootNamePath()); err == nil {
+	if raw, err := filesys.Read(m.bootNamePath()); err == nil {
 		if string(raw) == m.current+" "+kernel {
 			return kernel
 		}
@@ -64,7 +64,7 @@ func (m Store) hasFileOfThisBoot(name string) bool {
 		if !strings.HasSuffix(entry.Name(), agentfile.Mark) && !strings.HasSuffix(entry.Name(), agentfile.Answered) {
 			continue
 		}
-		raw, _ := safefile.Read(filepath.Join(m.runDir, entry.Name()))
+		raw, _ := filesys.Read(filepath.Join(m.runDir, entry.Name()))
 		info, err := entry.Info()
 		if err == nil && bytes.Contains(raw, []byte(name)) && bootIsOlderThan(clock.Since(info.ModTime())) {
 			return true

@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 const (
@@ -143,7 +143,7 @@ func startLikeAnAgent(t *testing.T, dir string) {
 	default:
 		t.Errorf("mark, flags and incarnation disagree: %v", found)
 	}
-	err = errors.Join(err, m.Write(hold.Renew{Epoch: 1, Endless: true}), m.NoteAnswered(true), m.NoteStopped(true),
+	err = errors.Join(err, m.Write(lease.Renew{Epoch: 1, Endless: true}), m.NoteAnswered(true), m.NoteStopped(true),
 		os.WriteFile(dir+"/seen", []byte(incarnation), 0o600))
 	if err != nil {
 		t.Error(err)

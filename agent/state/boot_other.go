@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // identifyBoot identifies this boot.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 func (m Store) duplicatePath() string { return filepath.Join(m.stateDir, agentfile.Duplicate) }
@@ -16,7 +16,7 @@ func (m Store) duplicatePath() string { return filepath.Join(m.stateDir, agentfi
 // IsCopyOf reports whether this machine was found to be a clone of the host (rule R17). It returns false once the
 // machine has been given its own host name. A file that is unreadable, empty or cut short may have named this host.
 func (m Store) IsCopyOf(host string) bool {
-	raw, err := safefile.Read(m.duplicatePath())
+	raw, err := filesys.Read(m.duplicatePath())
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
@@ -26,7 +26,7 @@ func (m Store) IsCopyOf(host string) bool {
 
 // MarkCopyOf records that this machine is a clone of the host.
 func (m Store) MarkCopyOf(host string) error {
-	if err := safefile.Replace(m.duplicatePath(), []byte(host+"\n"), true); err != nil {
+	if err := filesys.Replace(m.duplicatePath(), []byte(host+"\n"), true); err != nil {
 		return fmt.Errorf("record that this machine is a copy of host %s: %w", host, err)
 	}
 	return nil

@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // EpochFile is one instance's durable state (rule R7). It is replaced atomically: write a temporary file, sync,
@@ -28,26 +28,26 @@ type storedEpoch struct {
 	Sum    string          `json:"sha256"`
 }
 
-// epochContent gives hold.File stable names on disk.
+// epochContent gives lease.File stable names on disk.
 type epochContent struct {
-	Pair               string        `json:"pair"`
-	Name               string        `json:"name"`
-	Epoch              hold.Epoch    `json:"epoch"`
-	Primary            string        `json:"primary"`
-	Mirror             string        `json:"mirror"`
-	Revision           hold.Revision `json:"revision"`
-	Longest            time.Duration `json:"longest_lease_ns"`
-	Released           hold.Epoch    `json:"released"`
-	ReleasedEverything bool          `json:"released_everything"`
-	Timing             hold.Timing   `json:"timing"`
-	Peer               hold.Peer     `json:"peer"`
-	Override           bool          `json:"override,omitempty"`
-	Duplicate          bool          `json:"duplicate,omitempty"`
-	Recloned           string        `json:"recloned,omitempty"`
-	Data               hold.DataFile `json:"data,omitzero"`
-	Hosts              *hold.Roster  `json:"hosts,omitempty"`
-	Followed           hold.Epoch    `json:"followed,omitempty"`
-	Site               hold.SiteFile `json:"site,omitzero"`
+	Pair               string         `json:"pair"`
+	Name               string         `json:"name"`
+	Epoch              lease.Epoch    `json:"epoch"`
+	Primary            string         `json:"primary"`
+	Mirror             string         `json:"mirror"`
+	Revision           lease.Revision `json:"revision"`
+	Longest            time.Duration  `json:"longest_lease_ns"`
+	Released           lease.Epoch    `json:"released"`
+	ReleasedEverything bool           `json:"released_everything"`
+	Timing             lease.Timing   `json:"timing"`
+	Peer               lease.Peer     `json:"peer"`
+	Override           bool           `json:"override,omitempty"`
+	Duplicate          bool           `json:"duplicate,omitempty"`
+	Recloned           string         `json:"recloned,omitempty"`
+	Data               lease.DataFile `json:"data,omitzero"`
+	Hosts              *lease.Roster  `json:"hosts,omitempty"`
+	Followed           lease.Epoch    `json:"followed,omitempty"`
+	Site               lease.SiteFile `json:"site,omitzero"`
 }
 
 // A file has rosterFormat only while its pair has replicas. An older agent must refuse such a file, because it would
@@ -59,30 +59,30 @@ const (
 
 // Load reads the file; known is false if there is none. A corrupt file is an error: treating it as missing would
 // make the agent forget which epochs it has released.
-func (f EpochFile) Load() (file hold.File, known bool, err error) {
-	raw, err := safefile.Read(f.path)
+func (f EpochFile) Load() (file lease.File, known bool, err error) {
+	raw, err := filesys.Read(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return hold.File{}, false, nil
+		return lease.File{}, false, nil
 	}
 	if err != nil {
-		return hold.File{}, false, fmt.Errorf("read epoch file: %w", err)
+		return lease.File{}, false, fmt.Errorf("read epoch file: %w", err)
 	}
 	var stored storedEpoch
 	if err := json.Unmarshal(raw, &stored); err != nil {
-		return hold.File{}, false, f.damagedError(err.Error())
+		return lease.File{}, false, f.damagedError(err.Error())
 	}
 	if stored.Format != epochFormat && stored.Format != rosterFormat {
-		return hold.File{}, false, fmt.Errorf("epoch file %s has format %d, this agent knows %d: upgrade the agent",
+		return lease.File{}, false, fmt.Errorf("epoch file %s has format %d, this agent knows %d: upgrade the agent",
 			f.path, stored.Format, rosterFormat)
 	}
 	if hashHex(stored.File) != stored.Sum {
-		return hold.File{}, false, f.damagedError("checksum mismatch")
+		return lease.File{}, false, f.damagedError("checksum mismatch")
 	}
 	var c epochContent
 	if err := json.Unmarshal(stored.File, &c); err != nil {
-		return hold.File{}, false, f.damagedError(err.Error())
+		return lease.File{}, false, f.damagedError(err.Error())
 	}
-	return hold.File(c), true, nil
+	return lease.File(c), true, nil
 }
 
 func (f EpochFile) damagedError(why string) error {
@@ -91,7 +91,7 @@ func (f EpochFile) damagedError(why string) error {
 }
 
 // Save returns when the content is on disk.
-func (f EpochFile) Save(file hold.File) error {
+func (f EpochFile) Save(file lease.File) error {
 	content, err := json.Marshal(epochContent(file))
 	if err != nil {
 		return fmt.Errorf("encode epoch file: %w", err)
@@ -121,7 +121,7 @@ func (f EpochFile) CheckSave() (full bool, err error) {
 	if err != nil || !full {
 		return false, err
 	}
-	if spare, err := os.Stat(f.path + safefile.SpareSuffix); err != nil || spare.Size() == 0 {
+	if spare, err := os.Stat(f.path + filesys.SpareSuffix); err != nil || spare.Size() == 0 {
 		return true, fmt.Errorf("%s is full, and no space could be reserved in advance", filepath.Dir(f.path))
 	}
 	return true, nil
@@ -146,17 +146,17 @@ const spareSize = 16 << 10
 
 // replaceEvenIfFull falls back on the file's reserved space, and reports whether it had to.
 func replaceEvenIfFull(path string, content []byte, durable bool) (full bool, err error) {
-	err = safefile.Replace(path, content, durable)
+	err = filesys.Replace(path, content, durable)
 	if err == nil {
 		reserveSpace(path)
 	}
-	if !safefile.IsFull(err) {
+	if !filesys.IsFull(err) {
 		return false, err
 	}
 	dir, failed := os.OpenRoot(filepath.Dir(path))
 	if failed == nil {
 		defer dir.Close()
-		failed = safefile.ReplaceFromSpare(dir, filepath.Base(path), content)
+		failed = filesys.ReplaceFromSpare(dir, filepath.Base(path), content)
 	}
 	if failed != nil {
 		return true, err // the full disk is the cause
@@ -167,19 +167,19 @@ func replaceEvenIfFull(path string, content []byte, durable bool) (full bool, er
 func reserveSpace(path string) {
 	if dir, err := os.OpenRoot(filepath.Dir(path)); err == nil {
 		defer dir.Close()
-		_ = safefile.Reserve(dir, filepath.Base(path), spareSize) // CheckSave reports a failure
+		_ = filesys.Reserve(dir, filepath.Base(path), spareSize) // CheckSave reports a failure
 	}
 }
 
 // Remove deletes the files of a removed pair.
 func (f EpochFile) Remove() error {
-	if err := safefile.Remove(f.path); err != nil {
+	if err := filesys.Remove(f.path); err != nil {
 		return fmt.Errorf("remove epoch file: %w", err)
 	}
-	for _, suffix := range []string{safefile.SpareSuffix, checkSuffix, checkSuffix + safefile.SpareSuffix, syncSuffix} {
-		_ = safefile.Remove(f.path + suffix) // a leftover file is harmless
+	for _, suffix := range []string{filesys.SpareSuffix, checkSuffix, checkSuffix + filesys.SpareSuffix, syncSuffix} {
+		_ = filesys.Remove(f.path + suffix) // a leftover file is harmless
 	}
-	return safefile.SyncDir(filepath.Dir(f.path))
+	return filesys.SyncDir(filepath.Dir(f.path))
 }
 
 func hashHex(b []byte) string {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 func TestEpochFileRoundTrip(t *testing.T) {
@@ -15,11 +15,11 @@ func TestEpochFileRoundTrip(t *testing.T) {
 	if _, known, err := f.Load(); known || err != nil {
 		t.Fatalf("no file: known %v, error %v", known, err)
 	}
-	want := hold.File{
+	want := lease.File{
 		Pair: "id", Name: "payroll", Epoch: 7, Primary: "db1", Mirror: "db2", Revision: 40, Longest: 3 * time.Second,
 		Released: 6, ReleasedEverything: true,
-		Timing: hold.Timing{Heartbeat: 1, Lease: 2, Guard: 3, MirrorTimeout: 4},
-		Peer:   hold.Peer{Host: "db2", Instance: "main", LinkAddress: "db2:1", ServiceAddress: "db2:2", SystemID: "x"},
+		Timing: lease.Timing{Heartbeat: 1, Lease: 2, Guard: 3, MirrorTimeout: 4},
+		Peer:   lease.Peer{Host: "db2", Instance: "main", LinkAddress: "db2:1", ServiceAddress: "db2:2", SystemID: "x"},
 	}
 	for range 2 {
 		if err := f.Save(want); err != nil {
@@ -48,7 +48,7 @@ func TestDamagedEpochFile(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := EpochFile{path: filepath.Join(t.TempDir(), "main.epoch")}
-			if err := f.Save(hold.File{Pair: "id", Epoch: 7}); err != nil {
+			if err := f.Save(lease.File{Pair: "id", Epoch: 7}); err != nil {
 				t.Fatal(err)
 			}
 			raw, err := os.ReadFile(f.path)
@@ -68,16 +68,16 @@ func TestDamagedEpochFile(t *testing.T) {
 func TestMarkIsVoidInAnotherBoot(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "main.mark")
 	m := MarkFile{path: path, boot: "one"}
-	if err := m.Write(hold.Renew{Epoch: 3, Until: 9, Endless: false}); err != nil {
+	if err := m.Write(lease.Renew{Epoch: 3, Until: 9, Endless: false}); err != nil {
 		t.Fatal(err)
 	}
-	if got := m.Load(); got != (hold.Mark{Epoch: 3, Until: 9}) {
+	if got := m.Load(); got != (lease.Mark{Epoch: 3, Until: 9}) {
 		t.Errorf("got %+v", got)
 	}
-	if got := (MarkFile{path: path, boot: "two"}).Load(); got != (hold.Mark{}) {
+	if got := (MarkFile{path: path, boot: "two"}).Load(); got != (lease.Mark{}) {
 		t.Errorf("another boot loaded %+v", got)
 	}
-	if got := (MarkFile{path: path, boot: ""}).Load(); got != (hold.Mark{}) {
+	if got := (MarkFile{path: path, boot: ""}).Load(); got != (lease.Mark{}) {
 		t.Errorf("a host without a boot ID loaded %+v", got)
 	}
 	if err := m.Clear(); err != nil {

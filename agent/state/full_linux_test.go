@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 const fullDisk = "EPOCHFILE_FULL_DISK"
@@ -69,7 +69,7 @@ func TestEpochFileOnFullDisk(t *testing.T) {
 			t.Fatalf("filled: %v", err)
 		}
 	}
-	for _, file := range []hold.File{next, old, next, old} {
+	for _, file := range []lease.File{next, old, next, old} {
 		fill() // takes whatever the last save has freed
 		if full, err := f.CheckSave(); !full || err != nil {
 			t.Fatalf("CheckSave on a full disk: full %v, %v", full, err)
@@ -81,7 +81,7 @@ func TestEpochFileOnFullDisk(t *testing.T) {
 			t.Fatalf("the file holds %+v, %v", got, err)
 		}
 	}
-	if err := os.Remove(f.path + safefile.SpareSuffix); err != nil {
+	if err := os.Remove(f.path + filesys.SpareSuffix); err != nil {
 		t.Fatal(err)
 	}
 	fill()

@@ -8,15 +8,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
-func realFile() hold.File {
-	return hold.File{
+func realFile() lease.File {
+	return lease.File{
 		Pair: "id", Name: "payroll", Epoch: 7, Primary: "db1", Mirror: "db2", Revision: 40, Longest: 3 * time.Second,
 		Released: 6, ReleasedEverything: true,
-		Timing: hold.Timing{Heartbeat: 1, Lease: 2, Guard: 3, MirrorTimeout: 4},
-		Peer:   hold.Peer{Host: "db2", Instance: "main", LinkAddress: "db2:1", ServiceAddress: "db2:2", SystemID: "x"},
+		Timing: lease.Timing{Heartbeat: 1, Lease: 2, Guard: 3, MirrorTimeout: 4},
+		Peer:   lease.Peer{Host: "db2", Instance: "main", LinkAddress: "db2:1", ServiceAddress: "db2:2", SystemID: "x"},
 	}
 }
 
@@ -47,7 +47,7 @@ func FuzzEpochFile(f *testing.F) {
 		}
 		got, known, err := file.Load()
 		if err != nil {
-			if known || got != (hold.File{}) {
+			if known || got != (lease.File{}) {
 				t.Fatalf("%v, and %+v, known %t", err, got, known)
 			}
 			return
@@ -68,7 +68,7 @@ func FuzzEpochFile(f *testing.F) {
 // would keep a database writable.
 func FuzzMark(f *testing.F) {
 	mark := MarkFile{path: filepath.Join(f.TempDir(), "main.mark"), boot: "boot"}
-	if err := mark.Write(hold.Renew{Epoch: 3, Until: 9}); err != nil {
+	if err := mark.Write(lease.Renew{Epoch: 3, Until: 9}); err != nil {
 		f.Fatal(err)
 	}
 	raw, err := os.ReadFile(mark.path)
@@ -84,13 +84,13 @@ func FuzzMark(f *testing.F) {
 			t.Fatal(err)
 		}
 		got := mark.Load()
-		if other := (MarkFile{path: mark.path, boot: "another"}).Load(); got != (hold.Mark{}) && other != (hold.Mark{}) {
+		if other := (MarkFile{path: mark.path, boot: "another"}).Load(); got != (lease.Mark{}) && other != (lease.Mark{}) {
 			t.Fatalf("%+v is accepted in another boot", other)
 		}
-		if got == (hold.Mark{}) {
+		if got == (lease.Mark{}) {
 			return
 		}
-		if err := mark.Write(hold.Renew(got)); err != nil {
+		if err := mark.Write(lease.Renew(got)); err != nil {
 			t.Fatal(err)
 		}
 		if again := mark.Load(); !reflect.DeepEqual(again, got) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 var add = flag.String("add", "", "write golden epoch files of this release into testdata/NAME, which must not be there yet")
@@ -20,15 +20,15 @@ var add = flag.String("add", "", "write golden epoch files of this release into 
 // has granted. Golden files are only ever added, never changed or removed:
 //
 //	go test ./agent/state -run TestGoldenEpochFiles -add v3
-func goldenFiles() map[string]hold.File {
-	primary := hold.File{
+func goldenFiles() map[string]lease.File {
+	primary := lease.File{
 		Pair: "2f0c1a52-6c1b-4d4e-9c55-0c8f3a7f1b11", Name: "payroll", Epoch: 7, Primary: "db1", Mirror: "db2",
 		Revision: 1<<40 + 41, Longest: 12 * time.Second,
-		Timing: hold.Timing{
+		Timing: lease.Timing{
 			Heartbeat: 500 * time.Millisecond, Lease: 3 * time.Second, Guard: 300 * time.Millisecond,
 			MirrorTimeout: 2 * time.Second,
 		},
-		Peer: hold.Peer{
+		Peer: lease.Peer{
 			Host: "db2", Instance: "main", LinkAddress: "db2:7401", ServiceAddress: "db2:5432", SystemID: "7301",
 		},
 	}
@@ -37,22 +37,22 @@ func goldenFiles() map[string]hold.File {
 	behind := primary
 	behind.Released = 5
 	replicas := primary
-	replicas.Hosts = &hold.Roster{
-		{Peer: hold.Peer{Host: "db1", Instance: "main"}, Spare: true}, {Peer: primary.Peer, Spare: true},
-		{Peer: hold.Peer{Host: "db3", Instance: "main"}, Spare: true},
-		{Peer: hold.Peer{Host: "db4", Instance: "late"}, Delay: time.Hour},
+	replicas.Hosts = &lease.Roster{
+		{Peer: lease.Peer{Host: "db1", Instance: "main"}, Spare: true}, {Peer: primary.Peer, Spare: true},
+		{Peer: lease.Peer{Host: "db3", Instance: "main"}, Spare: true},
+		{Peer: lease.Peer{Host: "db4", Instance: "late"}, Delay: time.Hour},
 	}
 	replicas.Followed = 7
-	replicas.Site = hold.SiteFile{Limit: 30 * time.Second, Withheld: true, Standby: "db3", Asked: 1<<40 + 40}
+	replicas.Site = lease.SiteFile{Limit: 30 * time.Second, Withheld: true, Standby: "db3", Asked: 1<<40 + 40}
 	recloned := primary
 	recloned.Recloned = "2f0c1a52-1.38"
 	marked := primary
-	marked.Data = hold.DataFile{
+	marked.Data = lease.DataFile{
 		Since: 3, LossAccepted: true,
 		Received: lineage.Mark{Epoch: 7, Revision: 41, Point: lineage.Point{Series: 7301, Branch: 5, Offset: 900}},
 		Former:   lineage.Mark{Epoch: 6, Revision: 37, Point: lineage.Point{Series: 7301, Branch: 4, Offset: 800}},
 	}
-	return map[string]hold.File{
+	return map[string]lease.File{
 		"marked.epoch":   marked,
 		"recloned.epoch": recloned,
 		"replicas.epoch": replicas,

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Incarnation identifies this boot of this machine (rule R17). It survives an agent restart. A clone has another
@@ -25,13 +25,13 @@ func (m Store) Incarnation() (string, error) {
 	if err := unix.Stat(m.stateDir, &dir); err != nil {
 		return "", fmt.Errorf("identify state directory %s: %w", m.stateDir, err)
 	}
-	salt, _ := safefile.Read(m.saltPath()) // exists only after RenewIncarnation
+	salt, _ := filesys.Read(m.saltPath()) // exists only after RenewIncarnation
 	return hashHex(fmt.Appendf(nil, "%s %d %d%s", m.boot, dir.Dev, dir.Ino, salt))[:16], nil
 }
 
 // RenewIncarnation gives the next agent process another incarnation, as a boot would (rule R31).
 func (m Store) RenewIncarnation() error {
-	return safefile.Replace(m.saltPath(), []byte(rand.Text()), false)
+	return filesys.Replace(m.saltPath(), []byte(rand.Text()), false)
 }
 
 func (m Store) saltPath() string { return filepath.Join(m.runDir, agentfile.IncarnationSalt) }
@@ -40,6 +40,6 @@ func (m Store) saltPath() string { return filepath.Join(m.runDir, agentfile.Inca
 // come and go. After a failure the next agent process weighs the evidence again.
 func (m Store) saveBootName() {
 	if _, err := os.Stat(m.bootNamePath()); err != nil && m.current != "" {
-		_ = safefile.Replace(m.bootNamePath(), []byte(m.current+" "+m.boot), false)
+		_ = filesys.Replace(m.bootNamePath(), []byte(m.current+" "+m.boot), false)
 	}
 }

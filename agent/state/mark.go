@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // MarkFile stores the write lease's expiry for the next agent process (rule R10: a timed fence left by the
@@ -19,32 +19,32 @@ type MarkFile struct {
 }
 
 type storedMark struct {
-	Boot    string       `json:"boot"`
-	Epoch   hold.Epoch   `json:"epoch"`
-	Until   hold.Instant `json:"until_boottime_ns"`
-	Endless bool         `json:"endless"`
+	Boot    string        `json:"boot"`
+	Epoch   lease.Epoch   `json:"epoch"`
+	Until   lease.Instant `json:"until_boottime_ns"`
+	Endless bool          `json:"endless"`
 }
 
 // Load returns the mark of this boot, or none.
-func (m MarkFile) Load() hold.Mark {
-	raw, err := safefile.Read(m.path)
+func (m MarkFile) Load() lease.Mark {
+	raw, err := filesys.Read(m.path)
 	if err != nil {
-		return hold.Mark{}
+		return lease.Mark{}
 	}
 	var s storedMark
 	if json.Unmarshal(raw, &s) != nil || !sameBoot(s.Boot, m.boot) {
-		return hold.Mark{}
+		return lease.Mark{}
 	}
-	return hold.Mark{Epoch: s.Epoch, Until: s.Until, Endless: s.Endless}
+	return lease.Mark{Epoch: s.Epoch, Until: s.Until, Endless: s.Endless}
 }
 
 // Write must precede the renewal of the fence. A mark may expire before the fence, never after it.
-func (m MarkFile) Write(r hold.Renew) error {
+func (m MarkFile) Write(r lease.Renew) error {
 	raw, err := json.Marshal(storedMark{Boot: m.boot, Epoch: r.Epoch, Until: r.Until, Endless: r.Endless})
 	if err != nil {
 		return fmt.Errorf("encode mark: %w", err)
 	}
-	if err := safefile.Replace(m.path, raw, false); err != nil {
+	if err := filesys.Replace(m.path, raw, false); err != nil {
 		return fmt.Errorf("write mark: %w", err)
 	}
 	return nil
@@ -52,7 +52,7 @@ func (m MarkFile) Write(r hold.Renew) error {
 
 // Clear records that there is no write lease.
 func (m MarkFile) Clear() error {
-	if err := safefile.Remove(m.path); err != nil {
+	if err := filesys.Remove(m.path); err != nil {
 		return fmt.Errorf("clear mark: %w", err)
 	}
 	return nil
@@ -81,13 +81,13 @@ func (m MarkFile) NoteAnswered(is bool) error { return m.setFlag(m.answeredPath(
 
 // hasFlag reports whether setFlag has set a flag during this boot.
 func (m MarkFile) hasFlag(path string) bool {
-	raw, err := safefile.Read(path)
+	raw, err := filesys.Read(path)
 	return err == nil && sameBoot(string(raw), m.boot)
 }
 
 func (m MarkFile) setFlag(path string, is bool) error {
 	if is {
-		return safefile.Replace(path, []byte(m.boot), false)
+		return filesys.Replace(path, []byte(m.boot), false)
 	}
-	return safefile.Remove(path)
+	return filesys.Remove(path)
 }

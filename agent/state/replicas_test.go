@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
-func saveAndRead(t *testing.T, f EpochFile, file hold.File) []byte {
+func saveAndRead(t *testing.T, f EpochFile, file lease.File) []byte {
 	t.Helper()
 	if err := f.Save(file); err != nil {
 		t.Fatal(err)
@@ -38,8 +38,8 @@ func TestLargestFileFitsTheReservedSpace(t *testing.T) {
 	name, address := strings.Repeat("n", 128), strings.Repeat("a", 300)
 	file := goldenFiles()["replicas.epoch"]
 	file.Pair, file.Name, file.Primary, file.Mirror, file.Site.Standby = name, name, name, name, name
-	file.Peer = hold.Peer{Host: name, Instance: name, SystemID: name, LinkAddress: address, ServiceAddress: address}
-	file.Hosts = new(slices.Repeat(hold.Roster{{Peer: file.Peer, Delay: 1 << 60}}, 10))
+	file.Peer = lease.Peer{Host: name, Instance: name, SystemID: name, LinkAddress: address, ServiceAddress: address}
+	file.Hosts = new(slices.Repeat(lease.Roster{{Peer: file.Peer, Delay: 1 << 60}}, 10))
 	if size := len(saveAndRead(t, In(t.TempDir(), "").Epoch("main"), file)); size > spareSize {
 		t.Errorf("%d bytes, but %d are reserved", size, spareSize)
 	}
@@ -47,7 +47,7 @@ func TestLargestFileFitsTheReservedSpace(t *testing.T) {
 
 func TestWhatSurvivesAReboot(t *testing.T) {
 	store := Store{stateDir: t.TempDir(), runDir: t.TempDir(), boot: "first"}
-	departed := []Departed{{Peer: hold.Peer{Host: "db1"}, Until: 5}}
+	departed := []Departed{{Peer: lease.Peer{Host: "db1"}, Until: 5}}
 	err := errors.Join(store.Mark("main").NoteAnswered(true), store.Barred("main").Write(Barred{Departed: departed}))
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // RetiredFile records, across reboots, that an instance has left a pair and must not run as a standby.
@@ -21,7 +21,7 @@ func (m Store) Retired(instance string) RetiredFile {
 func (f RetiredFile) Write(pair string) error {
 	text := "This instance has left pair " + pair + ". While this file exists and the instance is in no " +
 		"pair,\nwitness-agent stops it whenever it runs as a standby, because clients would read stale data.\n"
-	if err := safefile.Replace(f.Path, []byte(text), true); err != nil {
+	if err := filesys.Replace(f.Path, []byte(text), true); err != nil {
 		return fmt.Errorf("record that the instance has left its pair: %w", err)
 	}
 	return nil
@@ -34,4 +34,4 @@ func (f RetiredFile) Exists() bool {
 }
 
 // Remove deletes the file, if there is one.
-func (f RetiredFile) Remove() error { return safefile.Remove(f.Path) }
+func (f RetiredFile) Remove() error { return filesys.Remove(f.Path) }

@@ -5,15 +5,15 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Silence is a host outage that a drill simulates. It always expires, and is invalid after a reboot.
 type Silence struct {
-	Drill string       `json:"drill"`
-	Until hold.Instant `json:"until_boottime_ns"`
+	Drill string        `json:"drill"`
+	Until lease.Instant `json:"until_boottime_ns"`
 }
 
 // SilenceFile stores a Silence, so that a restarted agent continues it and never repeats it.
@@ -31,7 +31,7 @@ type storedSilence struct {
 
 // Load returns the last silence of this boot, which may be over, or none.
 func (f SilenceFile) Load() Silence {
-	raw, err := safefile.Read(f.path)
+	raw, err := filesys.Read(f.path)
 	var s storedSilence
 	if err != nil || json.Unmarshal(raw, &s) != nil || !sameBoot(s.Boot, f.boot) {
 		return Silence{}
@@ -43,7 +43,7 @@ func (f SilenceFile) Load() Silence {
 func (f SilenceFile) Write(s Silence) error {
 	raw, err := json.Marshal(storedSilence{Boot: f.boot, Silence: s})
 	if err == nil {
-		err = safefile.Replace(f.path, raw, false)
+		err = filesys.Replace(f.path, raw, false)
 	}
 	if err != nil {
 		return fmt.Errorf("save the drill's simulated outage: %w", err)

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Store locates one agent's files for the current boot.
@@ -51,10 +51,10 @@ func (m Store) VirtualIPs(instance string) string {
 }
 
 // Lock excludes a second agent: two loops with one epoch file would make conflicting promises.
-func (m Store) Lock() (*os.File, error) { return safefile.Lock(m.lockPath()) }
+func (m Store) Lock() (*os.File, error) { return filesys.Lock(m.lockPath()) }
 
 // InUse reports whether an agent is running.
-func (m Store) InUse() bool { return safefile.IsLocked(m.lockPath()) }
+func (m Store) InUse() bool { return filesys.IsLocked(m.lockPath()) }
 
 func (m Store) lockPath() string { return filepath.Join(m.stateDir, agentfile.Lock) }
 
@@ -70,7 +70,7 @@ func (m Store) AgentID() (string, error) {
 		return "", fmt.Errorf("read agent id: %w", err)
 	}
 	id := rand.Text()
-	if err := safefile.Replace(path, []byte(id+"\n"), true); err != nil {
+	if err := filesys.Replace(path, []byte(id+"\n"), true); err != nil {
 		return "", fmt.Errorf("write agent id: %w", err)
 	}
 	return id, nil

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // SavedCommits is a report of commits that a rejoin has saved because the primary lacks them.
@@ -30,7 +30,7 @@ func (m Store) Unconfirmed(instance string) UnconfirmedFile {
 
 // Load returns no reports if the file is missing.
 func (f UnconfirmedFile) Load() (reports []SavedCommits, err error) {
-	raw, err := safefile.Read(f.Path)
+	raw, err := filesys.Read(f.Path)
 	if err == nil {
 		err = json.Unmarshal(raw, &reports)
 	}
@@ -43,11 +43,11 @@ func (f UnconfirmedFile) Load() (reports []SavedCommits, err error) {
 // Write replaces the file durably, or deletes it if there are no reports. A power cut may undo a deletion.
 func (f UnconfirmedFile) Write(reports []SavedCommits) error {
 	if len(reports) == 0 {
-		return safefile.Remove(f.Path)
+		return filesys.Remove(f.Path)
 	}
 	raw, err := json.Marshal(reports)
 	if err != nil {
 		return err
 	}
-	return safefile.Replace(f.Path, raw, true)
+	return filesys.Replace(f.Path, raw, true)
 }

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // UnmanagedFile records that the removal of a pair has handed its primary back as an ordinary database. A missing epoch
@@ -22,7 +22,7 @@ func (m Store) Unmanaged(instance string) UnmanagedFile {
 // Write creates the file. Its text is for the operator.
 func (f UnmanagedFile) Write() error {
 	const text = "This instance was the primary when its pair was removed, and is an ordinary database.\n"
-	if err := safefile.Replace(f.path, []byte(text), true); err != nil {
+	if err := filesys.Replace(f.path, []byte(text), true); err != nil {
 		return fmt.Errorf("record that the database was handed back: %w", err)
 	}
 	return nil
@@ -35,4 +35,4 @@ func (f UnmanagedFile) Exists() bool {
 }
 
 // Remove deletes the file, if there is one.
-func (f UnmanagedFile) Remove() error { return safefile.Remove(f.path) }
+func (f UnmanagedFile) Remove() error { return filesys.Remove(f.path) }

@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/sdnotify"
+	"github.com/witnessd/witnessd/internal/sys/systemd"
 )
 
 // DefaultDeviceTimeout is the time after which an unfed device reboots the host.
@@ -38,8 +38,8 @@ type Options struct {
 // Watchdog feeds the available watchdogs. Only Failures is safe for concurrent use. The zero value feeds nothing.
 type Watchdog struct {
 	log          *slog.Logger
-	systemd      *sdnotify.Notifier // nil: not started by systemd, or not on Linux
-	lastStatus   string             // last status
+	systemd      *systemd.Notifier // nil: not started by systemd, or not on Linux
+	lastStatus   string            // last status
 	lastStatusAt time.Duration
 	targets      []*target
 	failures     atomic.Uint64
@@ -73,14 +73,14 @@ func Open(options Options) (*Watchdog, error) {
 
 func (w *Watchdog) openSystemd() error {
 	var err error
-	w.systemd, err = sdnotify.Open()
+	w.systemd, err = systemd.OpenNotifier()
 	if w.systemd == nil {
 		return err
 	}
 	if limit := w.systemd.WatchdogTimeout; limit > 0 {
 		w.targets = append(w.targets, &target{
 			name: "systemd", limit: limit, interval: limit / feedsPerTimeout, stop: func() error { return nil },
-			feed: func() error { return w.systemd.Send(sdnotify.Watchdog) },
+			feed: func() error { return w.systemd.Send(systemd.Watchdog) },
 		})
 	}
 	return nil
@@ -175,7 +175,7 @@ func (w *Watchdog) Ready(ctx context.Context) {
 	if w.systemd == nil {
 		return
 	}
-	if err := w.systemd.Send(sdnotify.Ready); err != nil {
+	if err := w.systemd.Send(systemd.Ready); err != nil {
 		w.failures.Add(1)
 		w.log.ErrorContext(ctx, "cannot notify systemd that the agent is ready", "error", err)
 	}
@@ -207,7 +207,7 @@ func (w *Watchdog) ExtendStop() {
 // stays armed and reboots the host unless the next run feeds it in time.
 func (w *Watchdog) Stop(ctx context.Context) {
 	if w.systemd != nil {
-		_ = w.systemd.Send(sdnotify.Stopping)
+		_ = w.systemd.Send(systemd.Stopping)
 	}
 	for _, m := range w.targets {
 		if err := m.stop(); err != nil {

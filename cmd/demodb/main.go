@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
-	"github.com/witnessd/witnessd/cmd/internal/cmdline"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/version"
 )
 

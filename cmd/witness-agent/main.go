@@ -1,5 +1,5 @@
 // Command witness-agent runs on every database host. It renews the write lease, and promotes or fences the database.
-// Its subcommands are in internal/agentcmd.
+// Its subcommands are in package agentcmd.
 package main
 
 import (
@@ -8,7 +8,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd"
+	"github.com/witnessd/witnessd/cmd/witness-agent/agentcmd"
 )
 
 func main() {

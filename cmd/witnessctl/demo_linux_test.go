@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestMain lets the test binary be witnessctl and the playground's children.

@@ -1,5 +1,5 @@
 // Witnessctl is the command-line client of the witness. It shows the state of pairs, explains whether they would
-// fail over, and requests changes. It uses only the public API. The commands are in internal/cli.
+// fail over, and requests changes. It uses only the public API. The commands are in package cli.
 package main
 
 import (
@@ -8,9 +8,9 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli"
-	"github.com/witnessd/witnessd/cmd/witnessctl/internal/playground"
-	"github.com/witnessd/witnessd/internal/hangup"
+	"github.com/witnessd/witnessd/cmd/witnessctl/cli"
+	"github.com/witnessd/witnessd/cmd/witnessctl/playground"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
 func main() {
@@ -21,5 +21,5 @@ func main() {
 	// The first interrupt cancels the command, which reports what keeps running. The second kills the process.
 	context.AfterFunc(ctx, stop)
 	ctx = cli.WithPlayground(ctx, playground.Run)
-	os.Exit(cli.Run(hangup.CancelOnHangup(ctx), os.Args[1:]))
+	os.Exit(cli.Run(proc.CancelOnHangup(ctx), os.Args[1:]))
 }

@@ -7,7 +7,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/witnessd/witnessd/cmd/witnessd/internal/nodecmd"
+	"github.com/witnessd/witnessd/cmd/witnessd/nodecmd"
 )
 
 func main() {

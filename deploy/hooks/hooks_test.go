@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // run returns what a hook prints, and its exit status.
@@ -34,7 +34,7 @@ func startNameServer(t *testing.T) (port, key string) {
 	for _, program := range []string{"named", "nsupdate", "dig"} {
 		need.Program(t, program)
 	}
-	free, err := ports.Several(1)
+	free, err := testenv.FreeAddresses(1)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // contents lists each package's files and directories, except system directories such as those under /usr.

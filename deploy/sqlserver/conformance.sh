@@ -115,7 +115,7 @@ run_checks() {
 }
 
 replay() {
-    run_go linux test ./agent/engine/sqlserver/internal/transcripttest -count=1 -timeout 20m -v \
+    run_go linux test ./test/fake/sqlservertest/transcripttest -count=1 -timeout 20m -v \
         -run '^TestReplayFolder$' -transcripts "$results/transcript" >"$results/replay.log" 2>&1 &&
         grep -q '^--- PASS: TestReplayFolder ' "$results/replay.log"
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // agentStandIn runs each command that it is given twice, and writes a transcript.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // inNamespaces gives the script a network of its own, and the containers their host names.
@@ -21,7 +21,7 @@ func TestScriptOnFakes(t *testing.T) {
 	need.Root(t, "namespaces")
 	m := newMachine(t, "go", "ip", "mount", "nft", "setpriv", "setsid", "unshare")
 	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", m.path("fakesql"),
-		"../../agent/engine/sqlserver/sqlservertest/fakesql").CombinedOutput()
+		"../../test/fake/sqlservertest/fakesql").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

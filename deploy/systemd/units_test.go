@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestExposure checks systemd-analyze's exposure score, from 0 (fully sandboxed) to 10 (unrestricted).

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/resolver"
+	"github.com/witnessd/witnessd/internal/sys/resolver"
 )
 
 var update = flag.Bool("update", false, "rewrite the reference page")

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/samples"
+	"github.com/witnessd/witnessd/internal/console/samples"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/console"
-	"github.com/witnessd/witnessd/internal/samples"
+	"github.com/witnessd/witnessd/internal/console/samples"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 func TestFleetAtAGlance(t *testing.T) {

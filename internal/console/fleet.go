@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/place"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 )
@@ -103,8 +103,8 @@ type mapHost struct {
 
 func drawSiteMap(p *snapshot, hosts []*hostSummary) siteMap {
 	sites := map[string]*site{}
-	findSite := func(l place.Located) *site {
-		name := place.SiteOf(l)
+	findSite := func(l protocol.Located) *site {
+		name := protocol.SiteOf(l)
 		if sites[name] == nil {
 			sites[name] = &site{Name: name, Path: "/hosts"}
 			if name != "" {

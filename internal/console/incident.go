@@ -13,7 +13,6 @@ import (
 
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 // incidentPath returns an incident's URL. It includes the pair, because the witness looks up events by pair.
@@ -97,7 +96,7 @@ func (a *incidentRecord) hasKind(kind string) bool {
 }
 
 func (a *incidentRecord) promotesReplica() bool {
-	return a.hasKind(incident.ForcedPromotion) || a.hasKind(incident.SiteFailover)
+	return a.hasKind(view.ForcedPromotion) || a.hasKind(view.SiteFailover)
 }
 
 type incidentData struct {
@@ -167,9 +166,9 @@ func steppedDown(decision *witnessv1.Event) bool {
 // detectedBy names the source of the evidence for the promotion.
 func detectedBy(a *incidentRecord, decision *witnessv1.Event) string {
 	switch {
-	case a.hasKind(incident.ForcedPromotion):
+	case a.hasKind(view.ForcedPromotion):
 		return "an operator"
-	case a.hasKind(incident.SiteFailover):
+	case a.hasKind(view.SiteFailover):
 		return "the witness, and the agent of " + decision.GetHost() + ", whose site lease to the old primary had expired"
 	case steppedDown(decision):
 		return "the old primary's agent, which notified the witness"
@@ -184,11 +183,11 @@ func promotionRule(a *incidentRecord, decision *witnessv1.Event) (numbers, text 
 		return "none", "the replica was not promoted"
 	case decision.GetKind() != "PROMOTED":
 		return "none", "the mirror was not promoted"
-	case a.hasKind(incident.ForcedPromotion):
+	case a.hasKind(view.ForcedPromotion):
 		return "R21", "an operator promoted a replica, after primary and mirror had stepped down or were confirmed to be off"
-	case a.hasKind(incident.SiteFailover):
+	case a.hasKind(view.SiteFailover):
 		return "R24", "primary and mirror were unreachable, and the last site lease had expired"
-	case a.hasKind(incident.Forced):
+	case a.hasKind(view.Forced):
 		return "R14", "an operator forced the failover, after the primary had been asked to step down"
 	case steppedDown(decision):
 		return "R9 and R5", "the old primary stepped down irrevocably, and the mirror could be promoted"

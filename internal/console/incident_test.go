@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/console"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 func lostPrimary(copies ...*witnessv1.CopyState) *witnessv1.Pair {

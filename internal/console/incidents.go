@@ -8,12 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/oldtext"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 const (
@@ -35,7 +34,7 @@ type incidentRow struct {
 
 // history caches the list of incidents.
 type history struct {
-	incidents []incident.Incident
+	incidents []view.Incident
 	clusters  []incidentRow
 	read      time.Time // local time; zero if never read
 	version   int64     // of the pairs when it was read, see incidentVersion
@@ -134,7 +133,7 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 	return rows
 }
 
-func recordedIncident(i incident.Incident) incidentRow {
+func recordedIncident(i view.Incident) incidentRow {
 	r := incidentRow{
 		Pair: i.Pair, at: i.Ended.Add(-time.Duration(i.OutageMs) * time.Millisecond), ended: i.Ended, Missed: i.Missed(),
 		Cost: formatText(oldtext.Plain(i.Detail)), What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair),
@@ -143,16 +142,16 @@ func recordedIncident(i incident.Incident) incidentRow {
 		r.At = "before "
 	}
 	switch i.Kind {
-	case incident.Outage:
+	case view.IncidentOutage:
 		r.What, r.Path = "outage of "+i.Host+", no failover", ""
 		r.Cost = cmp.Or(oldtext.Impact(r.Cost), r.Cost) // the event has the cause
 		return r
-	case incident.BreakGlass:
+	case view.BreakGlass:
 		r.What, r.Path = i.Kind, ""
 		r.Cost = "outage and loss unknown; " + oldtext.TrimTitle(r.Cost, i.Kind)
-	case incident.ForcedPromotion:
+	case view.ForcedPromotion:
 		r.What = i.Kind + " of " + i.Host
-	case incident.Drill:
+	case view.Drill:
 		r.What, r.Path = "drill: failover from "+i.Host, ""
 	default:
 		r.Cost = cmp.Or(oldtext.Impact(r.Cost), r.Cost)

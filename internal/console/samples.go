@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/internal/samples"
+	"github.com/witnessd/witnessd/internal/console/samples"
+	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 // sampleWindow holds a pair's samples of consecutive intervals. An interval without a sample has nil.
@@ -83,7 +83,7 @@ func (w *sampleWindow) extractSeries(figure func(*witnessv1.PairSample) *float32
 
 // outageEndedBy returns the write downtime that ended with an event. A change of primary has none of its own: its
 // length is in the event that finishes the procedure.
-func outageEndedBy(e *witnessv1.Event) (figures incident.Incident, found bool) {
+func outageEndedBy(e *witnessv1.Event) (figures view.Incident, found bool) {
 	switch e.GetKind() {
 	case "PROMOTED", "REINSTATED":
 		found = true

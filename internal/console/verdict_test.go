@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/console"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 // expectNoGreen checks that a page contains the texts and shows nothing in green.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/configfile"
 )
 
 const (
@@ -42,7 +42,7 @@ const (
 
 // Load reads and parses a file.
 func Load(path string) (File, error) {
-	raw, err := textfile.ReadRaw(path)
+	raw, err := configfile.ReadRaw(path)
 	if err != nil {
 		return File{}, fmt.Errorf("read corosync's configuration: %w", err)
 	}

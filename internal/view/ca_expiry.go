@@ -3,9 +3,9 @@ package view
 import (
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/identity"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 // caWarnings has a sentence for each CA certificate of the nodes that is about to expire, and one for its remedy.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/corosync/vote"
 	"github.com/witnessd/witnessd/internal/view/table"
-	"github.com/witnessd/witnessd/internal/vote"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 

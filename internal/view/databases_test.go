@@ -7,9 +7,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 // lyncPool returns a pair with the databases of a Lync pool, one of which is out of step with the others.

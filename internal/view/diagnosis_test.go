@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 var protocolWord = regexp.MustCompile(`(?i)\b(right|sole|leased|standalone|release[sd]?|promise[sd]?)\b`)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/shell"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -51,7 +51,7 @@ func certificateFault(s *witnessv1.GetStatusResponse) (why string, steps []NextS
 	for _, n := range s.GetNodes() {
 		for _, w := range nodeCertificateWarnings(s, n) {
 			if w.Style == table.Bad {
-				return w.Text, []NextStep{{Command: "witnessctl certs node " + shell.Quote(n.GetId()) + " --renew",
+				return w.Text, []NextStep{{Command: "witnessctl certs node " + proc.ShellQuote(n.GetId()) + " --renew",
 					Text: "restart nothing, and correct the files (docs/guides/certificates.md); to replace the " +
 						"certificate, issue one in the directory that holds witness-ca/, then copy tls.crt and tls.key to " +
 						n.GetId()}}

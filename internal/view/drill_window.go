@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/window"
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -14,7 +14,7 @@ func ParseWindow(text string, degree witnessv1.DrillDegree) (*witnessv1.DrillWin
 	if strings.EqualFold(plain, "off") {
 		return &witnessv1.DrillWindow{}, nil
 	}
-	w, ok := window.Parse(plain)
+	w, ok := protocol.ParseWindow(plain)
 	if !ok || len(w.Days) != 1 {
 		return nil, fmt.Errorf("%q is not a weekly window: use the form \"sat 02:00-04:00\" (UTC), or off", text)
 	}
@@ -26,13 +26,13 @@ func ParseWindow(text string, degree witnessv1.DrillDegree) (*witnessv1.DrillWin
 // Window formats a weekly drill window.
 func Window(w *witnessv1.DrillWindow) string {
 	day := int(w.GetDay())
-	if day < 1 || day > len(window.Weekdays()) {
+	if day < 1 || day > len(protocol.Weekdays()) {
 		return "off"
 	}
 	kind := "switchover"
 	if w.GetDegree() == witnessv1.DrillDegree_DRILL_DEGREE_PLUG {
 		kind = "pull the plug"
 	}
-	return fmt.Sprintf("%s %02d:%02d-%02d:%02d UTC (%s)", window.Weekdays()[day-1], w.GetFrom()/60, w.GetFrom()%60,
+	return fmt.Sprintf("%s %02d:%02d-%02d:%02d UTC (%s)", protocol.Weekdays()[day-1], w.GetFrom()/60, w.GetFrom()%60,
 		w.GetTo()/60, w.GetTo()%60, kind)
 }

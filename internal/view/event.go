@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/oldtext"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 // Events returns the header of an event list, with a note if the list is empty.
@@ -74,7 +74,7 @@ func requestSubjects(request string) string {
 		}
 		field, _ := key.(string)
 		text, _ := value.(string)
-		if slices.Contains([]string{"host", "id", "to", "serial"}, field) && identity.CheckName(field, text) == nil {
+		if slices.Contains([]string{"host", "id", "to", "serial"}, field) && protocol.CheckName(field, text) == nil {
 			b.WriteString(", " + field + " " + text)
 		}
 	}

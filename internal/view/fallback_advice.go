@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/witnessd/witnessd/internal/advice"
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -28,7 +28,7 @@ type derivedAdvice struct {
 	steps []*witnessv1.AdviceStep
 }
 
-func (d *derivedAdvice) add(kind advice.Kind, code advice.Code, host string) *witnessv1.AdviceStep {
+func (d *derivedAdvice) add(kind protocol.AdviceKind, code protocol.AdviceCode, host string) *witnessv1.AdviceStep {
 	s := &witnessv1.AdviceStep{Kind: witnessv1.AdviceKind(kind), Code: string(code), Host: host, Lossless: true}
 	d.steps = append(d.steps, s)
 	return s
@@ -42,18 +42,18 @@ func (d *derivedAdvice) advisePair() {
 	case p.GetStage() != witnessv1.Stage_STAGE_READY:
 		d.adviseUnformed()
 	case c.GetService() == serviceSplit:
-		d.add(advice.Fix, advice.IsolateWriter, c.GetSecondWriter())
+		d.add(protocol.AdviceFix, protocol.AdviseIsolateWriter, c.GetSecondWriter())
 	case p.GetFailoverBlocked().GetReason() == "AGENT_AHEAD_OF_RECORD":
-		d.add(advice.Fix, advice.CheckWitness, "")
+		d.add(protocol.AdviceFix, protocol.AdviseCheckWitness, "")
 	case len(findKeepers(p)) > 0:
-		d.add(advice.Fix, advice.CheckCopies, findKeepers(p)[0])
+		d.add(protocol.AdviceFix, protocol.AdviseCheckCopies, findKeepers(p)[0])
 	case p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM:
-		d.add(advice.Request, advice.ContinueUpgrade, "")
-		d.add(advice.Request, advice.RollBackUpgrade, "")
+		d.add(protocol.AdviceRequest, protocol.AdviseContinueUpgrade, "")
+		d.add(protocol.AdviceRequest, protocol.AdviseRollBackUpgrade, "")
 	case procedure.GetStopsPrimary(), procedure != nil && Serves(p) && mirror.GetFresh():
-		d.add(advice.Wait, advice.AwaitProcedure, "")
+		d.add(protocol.AdviceWait, protocol.AdviseAwaitProcedure, "")
 	case c.GetService() == serviceUnknown:
-		d.add(advice.Wait, advice.AwaitReports, "")
+		d.add(protocol.AdviceWait, protocol.AdviseAwaitReports, "")
 	case !Serves(p) && !CommitsWait(p):
 		d.adviseOutage()
 	case !failsOver(p) && !checkFailed(p), CommitsWait(p):
@@ -64,12 +64,12 @@ func (d *derivedAdvice) advisePair() {
 func (d *derivedAdvice) adviseUnformed() {
 	for _, h := range AllHosts(d.pair) {
 		if !h.GetFresh() && !h.GetEpochFileWaived() {
-			d.add(advice.BringBack, advice.BringBackHost, h.GetHost())
+			d.add(protocol.AdviceBringBack, protocol.AdviseBringBackHost, h.GetHost())
 			break
 		}
 	}
 	if d.pair.GetStage() == witnessv1.Stage_STAGE_RESTORED {
-		d.add(advice.Fix, advice.CheckAdoption, "")
+		d.add(protocol.AdviceFix, protocol.AdviseCheckAdoption, "")
 	}
 }
 
@@ -77,27 +77,27 @@ func (d *derivedAdvice) adviseOutage() {
 	p := d.pair
 	primary, mirror := p.GetPrimary(), p.GetMirror()
 	if other := hostReachingPrimary(p); other != "" && PrimaryUnreachable(p) {
-		d.add(advice.Fix, advice.FixConnection, primary).Other = other
+		d.add(protocol.AdviceFix, protocol.AdviseFixConnection, primary).Other = other
 		return
 	}
 	if failsOver(p) && PrimaryUnreachable(p) {
-		d.add(advice.Wait, advice.AwaitFailover, mirror)
+		d.add(protocol.AdviceWait, protocol.AdviseAwaitFailover, mirror)
 	} else if failsOver(p) {
-		d.add(advice.Wait, advice.AwaitRecovery, primary).Other = mirror
+		d.add(protocol.AdviceWait, protocol.AdviseAwaitRecovery, primary).Other = mirror
 	}
 	switch {
 	case isOlder(p, primary) && !failsOver(p):
-		d.add(advice.BringBack, advice.BringBackDisks, primary)
+		d.add(protocol.AdviceBringBack, protocol.AdviseBringBackDisks, primary)
 		return
 	case PrimaryUnreachable(p):
-		d.add(advice.BringBack, advice.BringBackPrimary, primary)
+		d.add(protocol.AdviceBringBack, protocol.AdviseBringBackPrimary, primary)
 	case findHost(p, primary).GetReport().GetEngine().GetNotPromotable() != "": // its remedy may be to accept a loss
-		d.add(advice.Fix, advice.FixStart, primary).Other = mirror
+		d.add(protocol.AdviceFix, protocol.AdviseFixStart, primary).Other = mirror
 	default:
-		d.add(advice.Fix, advice.FixDatabase, primary)
+		d.add(protocol.AdviceFix, protocol.AdviseFixDatabase, primary)
 	}
 	if !findHost(p, mirror).GetFresh() && p.GetRight() == witnessv1.Right_RIGHT_LEASED {
-		d.add(advice.BringBack, advice.BringBackSynchronous, mirror)
+		d.add(protocol.AdviceBringBack, protocol.AdviseBringBackSynchronous, mirror)
 	}
 	best := bestStandby(p)
 	switch {
@@ -108,7 +108,7 @@ func (d *derivedAdvice) adviseOutage() {
 		best = "REPLICA"
 	}
 	if best != "" && !failsOver(p) {
-		d.add(advice.Request, advice.ConsiderPromotion, best)
+		d.add(protocol.AdviceRequest, protocol.AdviseConsiderPromotion, best)
 	}
 }
 
@@ -118,28 +118,28 @@ func (d *derivedAdvice) adviseMirror() {
 	isDrained := slices.ContainsFunc(p.GetDrained(), func(x *witnessv1.HostDrain) bool { return x.GetHost() == host })
 	switch {
 	case isDrained && plannedExposure(p) != "":
-		d.add(advice.Fix, advice.EndDrain, host)
+		d.add(protocol.AdviceFix, protocol.AdviseEndDrain, host)
 	case !mirror.GetFresh():
-		d.add(advice.BringBack, advice.BringBackStandby, host)
+		d.add(protocol.AdviceBringBack, protocol.AdviseBringBackStandby, host)
 	case hostError(mirror) != "":
-		d.add(advice.Fix, advice.FixError, host)
+		d.add(protocol.AdviceFix, protocol.AdviseFixError, host)
 	case paused, IsCloneBlocked(p), p.GetRight() != witnessv1.Right_RIGHT_SOLE:
 	case isReplicating(mirror), mirror.GetReport().GetEngine().GetStep() != "":
-		d.add(advice.Wait, advice.AwaitCatchUp, host)
+		d.add(protocol.AdviceWait, protocol.AdviseAwaitCatchUp, host)
 	default:
-		d.add(advice.Fix, advice.FixReplication, host)
+		d.add(protocol.AdviceFix, protocol.AdviseFixReplication, host)
 	}
 	spare := p.GetNextSpare()
 	if i := slices.IndexFunc(p.GetReplicas(), (*witnessv1.ReplicaState).GetUsable); i >= 0 {
 		spare = cmp.Or(spare, ReplicaHost(p.GetReplicas()[i]))
 	}
 	if spare != "" && !isReplicating(mirror) {
-		d.add(advice.Request, advice.ReplaceMirror, spare)
+		d.add(protocol.AdviceRequest, protocol.AdviseReplaceMirror, spare)
 	}
 	if CommitsWait(p) {
-		d.add(advice.Request, advice.EndStrict, "")
+		d.add(protocol.AdviceRequest, protocol.AdviseEndStrict, "")
 	} else if paused {
-		d.add(advice.Request, advice.Resume, "")
+		d.add(protocol.AdviceRequest, protocol.AdviseResume, "")
 	}
 }
 
@@ -147,14 +147,14 @@ func (d *derivedAdvice) adviseRoutine() {
 	for _, h := range AllHosts(d.pair) {
 		switch {
 		case h.GetDuplicate() != nil:
-			d.add(advice.Fix, advice.RemoveDuplicate, h.GetHost()).Routine = true
+			d.add(protocol.AdviceFix, protocol.AdviseRemoveDuplicate, h.GetHost()).Routine = true
 		case !h.GetFresh():
-			d.add(advice.BringBack, advice.BringBackStandby, h.GetHost()).Routine = true
+			d.add(protocol.AdviceBringBack, protocol.AdviseBringBackStandby, h.GetHost()).Routine = true
 		case hostError(h) != "":
-			d.add(advice.Fix, advice.FixError, h.GetHost()).Routine = true
+			d.add(protocol.AdviceFix, protocol.AdviseFixError, h.GetHost()).Routine = true
 		}
 	}
 	for _, drain := range d.pair.GetDrained() {
-		d.add(advice.Fix, advice.EndDrain, drain.GetHost()).Routine = true
+		d.add(protocol.AdviceFix, protocol.AdviseEndDrain, drain.GetHost()).Routine = true
 	}
 }

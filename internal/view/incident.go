@@ -8,13 +8,12 @@ import (
 
 	"github.com/witnessd/witnessd/internal/oldtext"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 // IncidentsOf extracts the incidents from events, in order. If a failover timed out and later succeeded, the last
 // event counts. A later rejoin confirms or corrects the loss.
-func IncidentsOf(events []*witnessv1.Event) []incident.Incident {
-	list, byProcedure := []incident.Incident{}, map[string]int{}
+func IncidentsOf(events []*witnessv1.Event) []Incident {
+	list, byProcedure := []Incident{}, map[string]int{}
 	for _, e := range events {
 		i, ok := incidentOf(e)
 		switch at, again := byProcedure[i.Procedure]; {
@@ -31,8 +30,8 @@ func IncidentsOf(events []*witnessv1.Event) []incident.Incident {
 }
 
 // reviseLoss applies the event of a rejoin, which repeats the figures of the incident that it concerns.
-func reviseLoss(list []incident.Incident, e *witnessv1.Event) {
-	var revised incident.Incident
+func reviseLoss(list []Incident, e *witnessv1.Event) {
+	var revised Incident
 	isRejoin := e.GetKind() == "COMMITS_SAVED" || e.GetKind() == "LOSS_CHECKED"
 	if !isRejoin || json.Unmarshal([]byte(e.GetRequest()), &revised) != nil {
 		return
@@ -49,8 +48,8 @@ func reviseLoss(list []incident.Incident, e *witnessv1.Event) {
 	}
 }
 
-func incidentOf(e *witnessv1.Event) (incident.Incident, bool) {
-	var i incident.Incident
+func incidentOf(e *witnessv1.Event) (Incident, bool) {
+	var i Incident
 	kind := incidentKind(e)
 	if kind == "" {
 		return i, false
@@ -65,16 +64,16 @@ func incidentOf(e *witnessv1.Event) (incident.Incident, bool) {
 func incidentKind(e *witnessv1.Event) string {
 	switch e.GetKind() {
 	case "OUTAGE":
-		return incident.Outage
+		return IncidentOutage
 	case "BREAK_GLASS":
-		return incident.BreakGlass
+		return BreakGlass
 	case drillDone, drillFailed:
 		if d := parseDrillResult(e); d.Degree == "plug" && d.OutageMs > 0 {
-			return incident.Drill
+			return Drill
 		}
 	case "PROCEDURE_DONE", "PROCEDURE_FAILED":
 		for _, kind := range []string{
-			incident.Failover, incident.Forced, incident.ForcedPromotion, incident.SiteFailover,
+			IncidentFailover, Forced, ForcedPromotion, SiteFailover,
 		} {
 			if Kind(EventProcedure(e)) == kind && !OfDrill(e.GetProcedure()) {
 				return kind
@@ -93,9 +92,9 @@ func exactDuration(ms int64) string {
 }
 
 // IncidentDowntime formats an incident's write downtime.
-func IncidentDowntime(i incident.Incident) string {
+func IncidentDowntime(i Incident) string {
 	switch {
-	case i.Kind == incident.BreakGlass:
+	case i.Kind == BreakGlass:
 		return "not known"
 	case !i.Measured:
 		return "-"
@@ -108,7 +107,7 @@ func IncidentDowntime(i incident.Incident) string {
 
 // EventImpact describes the downtime and data loss that an event records, or returns "".
 func EventImpact(e *witnessv1.Event) string {
-	var i incident.Incident
+	var i Incident
 	// Only the text has what a switchover has discarded.
 	isSwitchover := EventProcedure(e) == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER
 	if isSwitchover || json.Unmarshal([]byte(e.GetRequest()), &i) != nil || i.OutageMs == 0 {

@@ -1,7 +1,7 @@
 package view
 
 import (
-	"github.com/witnessd/witnessd/internal/durability"
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -9,7 +9,7 @@ import (
 func findKnownLoss(p *witnessv1.Pair, host string) *witnessv1.Warning {
 	for _, w := range currentWarnings([]*witnessv1.HostState{findHost(p, host)}) {
 		critical := w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL
-		if durability.PreventsArming(w.GetCode(), critical, host == p.GetPrimary()) {
+		if protocol.PreventsArming(w.GetCode(), critical, host == p.GetPrimary()) {
 			return w
 		}
 	}

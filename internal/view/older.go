@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/witnessd/witnessd/internal/advice"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -33,7 +33,7 @@ func hasIncompleteBinlog(p *witnessv1.Pair, name string) bool {
 // prefersPrimary reports whether the witness advises keeping an older primary, although no position shows its lead.
 func prefersPrimary(p *witnessv1.Pair) bool {
 	return slices.ContainsFunc(adviceOf(p), func(s *witnessv1.AdviceStep) bool {
-		return advice.Code(s.GetCode()) == advice.KeepOlderPrimary && s.GetOther() != ""
+		return protocol.AdviceCode(s.GetCode()) == protocol.AdviseKeepOlderPrimary && s.GetOther() != ""
 	})
 }
 
@@ -91,8 +91,8 @@ func olderCause(p *witnessv1.Pair) string {
 func Options(p *witnessv1.Pair) (options []Option) {
 	steps := adviceOf(p)
 	offersChoice := func(s *witnessv1.AdviceStep) bool {
-		codes := []advice.Code{advice.BringBackDisks, advice.RecloneKeeper, advice.FixReclone, advice.CheckCopies}
-		return slices.Contains(codes, advice.Code(s.GetCode()))
+		codes := []protocol.AdviceCode{protocol.AdviseBringBackDisks, protocol.AdviseRecloneKeeper, protocol.AdviseFixReclone, protocol.AdviseCheckCopies}
+		return slices.Contains(codes, protocol.AdviceCode(s.GetCode()))
 	}
 	if !slices.ContainsFunc(steps, offersChoice) {
 		return nil

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/advice"
-	"github.com/witnessd/witnessd/internal/shell"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -25,7 +25,7 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 func pairCommand(p *witnessv1.Pair, verb string, args ...string) string {
 	words := append([]string{"witnessctl", "pair", verb, p.GetName()}, args...)
 	for i, word := range words {
-		words[i] = shell.Quote(word)
+		words[i] = proc.ShellQuote(word)
 	}
 	return strings.Join(words, " ")
 }
@@ -71,10 +71,10 @@ func wordAdvice(p *witnessv1.Pair) (urgent, routine []NextStep) {
 			continue
 		}
 		urgent = append(urgent, wordStep(p, s))
-		switch advice.Code(s.GetCode()) {
-		case advice.AwaitCatchUp:
+		switch protocol.AdviceCode(s.GetCode()) {
+		case protocol.AdviseAwaitCatchUp:
 			urgent = append(urgent, stalledCatchUpSteps(p)...)
-		case advice.Promote:
+		case protocol.AdvisePromote:
 			if len(Options(p)) == 0 { // otherwise a comparison of all copies precedes it
 				urgent = slices.Insert(urgent, len(urgent)-1, dryRunStep(p, s.GetHost(), "before you give up any data"))
 			}
@@ -89,14 +89,14 @@ func wordAdvice(p *witnessv1.Pair) (urgent, routine []NextStep) {
 
 func wordStep(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	var step NextStep
-	switch advice.Kind(s.GetKind()) {
-	case advice.Wait:
+	switch protocol.AdviceKind(s.GetKind()) {
+	case protocol.AdviceWait:
 		return waitStep(p, describeWait(p, s))
-	case advice.BringBack:
+	case protocol.AdviceBringBack:
 		step = wordBringBack(p, s)
-	case advice.Fix:
+	case protocol.AdviceFix:
 		step = wordFix(p, s)
-	case advice.Request:
+	case protocol.AdviceRequest:
 		step = wordRequest(p, s)
 	}
 	if step.Text == "" {
@@ -104,37 +104,37 @@ func wordStep(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 			strings.TrimSpace(s.GetCode()+" "+s.GetHost()))
 	}
 	// The command of a last resort is its dry run, which states the loss and prints the command that accepts it.
-	step.Loses = !s.GetLossless() && advice.Code(s.GetCode()) != advice.ConsiderPromotion
+	step.Loses = !s.GetLossless() && protocol.AdviceCode(s.GetCode()) != protocol.AdviseConsiderPromotion
 	return step
 }
 
 // describeWait mentions a possible loss only in its text, because the operator does not choose that loss.
 func describeWait(p *witnessv1.Pair, s *witnessv1.AdviceStep) string {
 	host, text := s.GetHost(), "wait, which needs no action"
-	switch advice.Code(s.GetCode()) {
-	case advice.AwaitReports:
+	switch protocol.AdviceCode(s.GetCode()) {
+	case protocol.AdviseAwaitReports:
 		text = "wait a few seconds for the hosts to report"
-	case advice.AwaitBreakGlass:
+	case protocol.AdviseAwaitBreakGlass:
 		text = "wait until the witness has recorded the break glass, and start no host meanwhile"
-	case advice.AwaitProcedure:
+	case protocol.AdviseAwaitProcedure:
 		return "wait for it to finish"
-	case advice.AwaitDrill:
+	case protocol.AdviseAwaitDrill:
 		text = fmt.Sprintf("wait: %s returns by itself %v after the drill has pulled its plug", host, plugSilence(p))
 		if s.GetOther() != "" {
 			text += "; bring " + s.GetOther() + " back, which the drill has not stopped"
 		}
-	case advice.AwaitFailover:
+	case protocol.AdviseAwaitFailover:
 		text = "wait: " + host + " takes over automatically"
-	case advice.AwaitFailoverAttempt:
+	case protocol.AdviseAwaitFailoverAttempt:
 		text = "wait: " + host + " tries to take over, despite a failed check"
-	case advice.AwaitSiteFailover:
+	case protocol.AdviseAwaitSiteFailover:
 		text = fmt.Sprintf("wait: %s takes over automatically about %v after its last contact with %s", host, siteLimit(p),
 			p.GetPrimary())
-	case advice.AwaitRecovery:
+	case protocol.AdviseAwaitRecovery:
 		text = "wait: " + host + " recovers, or " + s.GetOther() + " takes over automatically"
-	case advice.AwaitStart:
+	case protocol.AdviseAwaitStart:
 		text = "wait until " + host + " has started"
-	case advice.AwaitCatchUp:
+	case protocol.AdviseAwaitCatchUp:
 		text = "wait until " + host + " has caught up, which needs no action"
 	default:
 	}
@@ -146,31 +146,31 @@ func describeWait(p *witnessv1.Pair, s *witnessv1.AdviceStep) string {
 
 func wordBringBack(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	host, effect := s.GetHost(), ""
-	switch advice.Code(s.GetCode()) {
-	case advice.BringBackDisks:
+	switch protocol.AdviceCode(s.GetCode()) {
+	case protocol.AdviseBringBackDisks:
 		if hasIncompleteBinlog(p, host) {
 			return NextStep{Text: "if a disk of " + host + " was restored, bring back the one from before, which loses nothing"}
 		}
 		return NextStep{Text: "bring " + host + " back with the disks from before the revert, which loses nothing"}
-	case advice.BringBackCopy:
+	case protocol.AdviseBringBackCopy:
 		return NextStep{Text: "start " + host + " and its agent: it may have the commits"}
-	case advice.BringBackHost:
+	case protocol.AdviseBringBackHost:
 		if remedy := findHost(p, host).GetArrival().GetDo(); remedy != "" { // it has never reported
 			return agentStep(p, host, "doctor", remedy)
 		}
 		if p.GetStage() == witnessv1.Stage_STAGE_RESTORED {
 			effect = "; if its disks were reverted, read docs/on-call/restore-witness.md first"
 		}
-	case advice.BringBackPrimary:
+	case protocol.AdviseBringBackPrimary:
 		effect = ": writes then resume, and nothing on its disk is lost"
 		if p.GetPolicy().GetStrict() { // its commits also need a mirror
 			effect = ", which loses nothing on its disk"
 		}
-	case advice.BringBackSynchronous:
+	case protocol.AdviseBringBackSynchronous:
 		effect = ": it was synchronous, so it can take over"
-	case advice.BringBackLagging:
+	case protocol.AdviseBringBackLagging:
 		effect = "; it may lack commits, and will not take over by itself"
-	case advice.BringBackStandby:
+	case protocol.AdviseBringBackStandby:
 		effect = ": it then catches up by itself"
 	default:
 	}
@@ -181,70 +181,70 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	host, other := s.GetHost(), s.GetOther()
 	e := findHost(p, host).GetReport().GetEngine()
 	doctor := func(text string) NextStep { return agentStep(p, host, "doctor", text) }
-	switch advice.Code(s.GetCode()) {
-	case advice.IsolateWriter:
+	switch protocol.AdviceCode(s.GetCode()) {
+	case protocol.AdviseIsolateWriter:
 		return agentStep(p, host, "status", "cut clients off from "+host+
 			" now, and keep its data, which may hold the only copy of some commits; then see why it accepts writes")
-	case advice.CheckWitness:
+	case protocol.AdviseCheckWitness:
 		return NextStep{Command: "witnessctl status",
 			Text: "leave the databases alone; check that these nodes are the current witness, and follow " +
 				"docs/guides/recovery.md, An agent is ahead of the witness"}
-	case advice.CheckAdoption:
+	case protocol.AdviseCheckAdoption:
 		return NextStep{Command: pairCommand(p, "explain"),
 			Text: "if this lasts, do what the failed checks say; see docs/on-call/restore-witness.md"}
-	case advice.CheckDisk:
+	case protocol.AdviseCheckDisk:
 		return NextStep{Text: "check the data disk of " + host + ", which shows no database: it may have the commits"}
-	case advice.CheckCopies:
+	case protocol.AdviseCheckCopies:
 		return NextStep{Text: "keeping either " + p.GetPrimary() + " or " + host + " gives up commits; read " +
 			"docs/operations.md, Both hosts have commits of their own"}
-	case advice.CheckPromotion:
+	case protocol.AdviseCheckPromotion:
 		return NextStep{Command: pairCommand(p, "failover", "--to", host, "--dry-run"),
 			Text: "only if that is impossible, see why " + host + " cannot be promoted; this dry run changes nothing"}
-	case advice.FixConnection:
+	case protocol.AdviseFixConnection:
 		return doctor(fmt.Sprintf("repair the connection from %s to the witness, and force nothing: %s still reaches it",
 			host, other))
-	case advice.FixDatabase:
+	case protocol.AdviseFixDatabase:
 		return doctor("fix what stops the database on " + host + ", which loses nothing; to check the host")
-	case advice.FixStart, advice.FixStartAlone:
+	case protocol.AdviseFixStart, protocol.AdviseFixStartAlone:
 		return doctor(describeRefusedStart(p, s))
-	case advice.FixPromotion:
+	case protocol.AdviseFixPromotion:
 		return doctor("fix what keeps " + host + " from being promoted")
-	case advice.FixBetterMirror:
+	case protocol.AdviseFixBetterMirror:
 		return doctor(fmt.Sprintf("%s reports more data than %s, so accept no loss on %[2]s; "+
 			"fix what keeps %[1]s from being promoted: %[3]s", host, other, e.GetNotPromotable()))
-	case advice.FixBestCopy:
+	case protocol.AdviseFixBestCopy:
 		if isDelayed(FindReplica(p, host)) {
 			return NextStep{Text: "back up the data of " + host + ": it is the best copy, but a delayed replica cannot " +
 				"be promoted"}
 		}
 		return NextStep{Text: "make " + host + ", the best copy, promotable and then promote it; it " +
 			cmp.Or(promotionObstacle(p, findCopy(p, host)), "would be refused now")}
-	case advice.FixReclone:
+	case protocol.AdviseFixReclone:
 		return NextStep{Text: "to keep the data of " + p.GetPrimary() + ", first remove what keeps " + host +
 			" from being recloned; the refusal of witnessctl pair reclone names it"}
-	case advice.FixError:
+	case protocol.AdviseFixError:
 		if e.GetStep() != "" {
 			return doctor(host + " is retrying; if its error returns, fix the cause")
 		}
 		return fixErrorStep(p, host)
-	case advice.FixReplication:
+	case protocol.AdviseFixReplication:
 		return doctor("find out why " + host + " is not replicating")
-	case advice.FixKnownLoss:
+	case protocol.AdviseFixKnownLoss:
 		return fixKnownLossStep(p, host)
-	case advice.RemoveDuplicate:
+	case protocol.AdviseRemoveDuplicate:
 		return NextStep{Command: "witnessctl host list",
 			Text: "shut down the copy of " + host + ", or give it a name and a certificate of its own; to check"}
-	case advice.RepairDisk:
+	case protocol.AdviseRepairDisk:
 		if w := findDiskFault(HostWarnings(findHost(p, host))); w != nil {
 			return NextStep{Text: "repair or replace the sick disk of " + host + ": " + w.GetText()}
 		}
 		return doctor("repair or replace the sick disk of " + host)
-	case advice.DrainSickMirror:
+	case protocol.AdviseDrainSickMirror:
 		return NextStep{Text: "until then, let commits go on without " + host + ", and so without automatic failover",
-			Command: "witnessctl host drain " + shell.Quote(host)}
-	case advice.EndDrain:
+			Command: "witnessctl host drain " + proc.ShellQuote(host)}
+	case protocol.AdviseEndDrain:
 		return NextStep{Text: "once the work on " + host + " is finished and it is up, end its drain",
-			Command: "witnessctl host undrain " + shell.Quote(host)}
+			Command: "witnessctl host undrain " + proc.ShellQuote(host)}
 	default:
 		return NextStep{}
 	}
@@ -253,7 +253,7 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 func describeRefusedStart(p *witnessv1.Pair, s *witnessv1.AdviceStep) string {
 	host, other := s.GetHost(), s.GetOther()
 	text := "fix what keeps " + host + " from starting: " + findHost(p, host).GetReport().GetEngine().GetNotPromotable()
-	if advice.Code(s.GetCode()) == advice.FixStartAlone {
+	if protocol.AdviceCode(s.GetCode()) == protocol.AdviseFixStartAlone {
 		text = p.GetMirror() + " cannot take over, so " + text
 	}
 	switch {

@@ -6,64 +6,64 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/advice"
-	"github.com/witnessd/witnessd/internal/shell"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 func wordRequest(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	host := s.GetHost()
-	switch advice.Code(s.GetCode()) {
-	case advice.Resume:
+	switch protocol.AdviceCode(s.GetCode()) {
+	case protocol.AdviseResume:
 		return NextStep{Command: pairCommand(p, "resume"), Text: "once " + cmp.Or(p.GetPause().GetBy(), "its owner") +
 			" confirms that the work is finished, turn automatic failover on"}
-	case advice.ContinueUpgrade:
+	case protocol.AdviseContinueUpgrade:
 		return NextStep{Text: "finish the upgrade", Command: pairCommand(p, "upgrade", "--continue")}
-	case advice.RollBackUpgrade:
+	case protocol.AdviseRollBackUpgrade:
 		return NextStep{Text: "return to the old version", Command: pairCommand(p, "upgrade", "--rollback")}
-	case advice.ReplaceMirror:
+	case protocol.AdviseReplaceMirror:
 		text := "make " + host + " the mirror now"
 		if isRemote(p, FindReplica(p, host)) {
 			text += ", so that commits cross sites"
 		}
 		return NextStep{Text: text, Command: pairCommand(p, "replace-mirror", "--host", host)}
-	case advice.EndStrict:
+	case protocol.AdviseEndStrict:
 		return NextStep{Command: pairCommand(p, "set", "--strict=false"),
 			Text: "commit without a synchronous standby, so that new commits may exist only on " + p.GetPrimary() +
 				" (set --strict again later)"}
-	case advice.LeaveSickPrimary:
+	case protocol.AdviseLeaveSickPrimary:
 		return NextStep{Command: pairCommand(p, "switchover"),
 			Text: "move the primary to " + s.GetOther() + "; then repair the disk of " + host}
-	case advice.EnableLeaveSick:
+	case protocol.AdviseEnableLeaveSick:
 		return NextStep{Command: pairCommand(p, "set", "--leave-sick"),
 			Text: "let the witness leave a sick primary by itself, now and in future"}
-	case advice.AddHost:
-		return NextStep{Command: "witnessctl replica add " + shell.Quote(p.GetName()) + " --host " +
-			shell.Quote(host+"="+s.GetInstance()),
+	case protocol.AdviseAddHost:
+		return NextStep{Command: "witnessctl replica add " + proc.ShellQuote(p.GetName()) + " --host " +
+			proc.ShellQuote(host+"="+s.GetInstance()),
 			Text: host + " reports newer data; if it did join this pair after the backup, add it"}
-	case advice.AdoptWithoutFile:
+	case protocol.AdviseAdoptWithoutFile:
 		return NextStep{Command: pairCommand(p, "adopt", "--host", host), Text: "only if the epoch file of " + host +
 			" is lost for good, continue without that file; keep its agent running, so that its data is compared"}
-	case advice.AdoptWithoutHost:
+	case protocol.AdviseAdoptWithoutHost:
 		return NextStep{Text: "only if " + host + " is gone for good and stays off, continue without it",
 			Command: pairCommand(p, "adopt", "--host", host)}
-	case advice.ConsiderPromotion:
+	case protocol.AdviseConsiderPromotion:
 		if PrimaryUnreachable(p) {
 			return dryRunStep(p, host, "only if that is impossible")
 		}
 		return dryRunStep(p, host, "only if "+p.GetPrimary()+" cannot be repaired")
-	case advice.Promote:
+	case protocol.AdvisePromote:
 		return promotionStep(p, s, describePromotion(p, host))
-	case advice.KeepOlderPrimary:
+	case protocol.AdviseKeepOlderPrimary:
 		if s.GetOther() != "" {
 			return promotionStep(p, s, "keep "+host+", which probably has the most rows, unless its data directory was "+
 				"restored or "+s.GetOther()+" was in sync; the standbys are then cloned")
 		}
 		return promotionStep(p, s, "keep the older data of "+host+", as after an intended restore")
-	case advice.RecloneKeeper:
+	case protocol.AdviseRecloneKeeper:
 		return NextStep{Text: describeKeptCopy(p, p.GetPrimary(), host, host+" saves its whole data directory"),
 			Command: pairCommand(p, "reclone", "--host", host)}
-	case advice.PromoteKeeper:
+	case protocol.AdvisePromoteKeeper:
 		return promotionStep(p, s, describeKeptCopy(p, host, p.GetPrimary(), howPrimarySaves(p)))
 	default:
 		return NextStep{}

@@ -10,17 +10,17 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
-	"github.com/witnessd/witnessd/internal/advice"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
-func safeStep(kind advice.Kind, code advice.Code, host string) *witnessv1.AdviceStep {
+func safeStep(kind protocol.AdviceKind, code protocol.AdviceCode, host string) *witnessv1.AdviceStep {
 	return &witnessv1.AdviceStep{Kind: witnessv1.AdviceKind(kind), Code: string(code), Host: host, Lossless: true}
 }
 
-func lossyStep(code advice.Code, host string) *witnessv1.AdviceStep {
+func lossyStep(code protocol.AdviceCode, host string) *witnessv1.AdviceStep {
 	return &witnessv1.AdviceStep{Kind: witnessv1.AdviceKind_ADVICE_KIND_REQUEST, Code: string(code), Host: host}
 }
 
@@ -30,14 +30,14 @@ func advised(steps ...*witnessv1.AdviceStep) func(*witnessv1.Pair) {
 
 // TestEveryStepIsWorded takes the codes from the source of package advice, so that a new one cannot be forgotten.
 func TestEveryStepIsWorded(t *testing.T) {
-	source, err := os.ReadFile("../advice/advice.go")
+	source, err := os.ReadFile("../protocol/advice.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var b strings.Builder
 	for kind, group := range strings.Split(string(source), "// The steps of kind ")[1:] {
 		for _, code := range regexp.MustCompile(`Code = "(\w+)"`).FindAllStringSubmatch(group, -1) {
-			step := safeStep(advice.Kind(kind+1), advice.Code(code[1]), "db2")
+			step := safeStep(protocol.AdviceKind(kind+1), protocol.AdviceCode(code[1]), "db2")
 			step.Other, step.Instance = "db1", "main"
 			p := withReplicas(nodetest.Exposed, nodetest.SiteArmed, advised(step))
 			p.Copies[0].Promotable, p.Hosts[1].Report.Engine.NotPromotable = false, "it has rebooted"
@@ -52,12 +52,12 @@ func TestEveryStepIsWorded(t *testing.T) {
 }
 
 func TestWordingOfSteps(t *testing.T) {
-	off := lossyStep(advice.Promote, "db2")
+	off := lossyStep(protocol.AdvisePromote, "db2")
 	off.HostsOff = []string{"db1"}
-	behind := safeStep(advice.Fix, advice.FixStart, "db1")
+	behind := safeStep(protocol.AdviceFix, protocol.AdviseFixStart, "db1")
 	behind.Other, behind.OtherHasMore = "db2", true
-	restored := lossyStep(advice.KeepOlderPrimary, "db1")
-	doubtful := safeStep(advice.Wait, advice.AwaitFailover, "db2")
+	restored := lossyStep(protocol.AdviseKeepOlderPrimary, "db1")
+	doubtful := safeStep(protocol.AdviceWait, protocol.AdviseAwaitFailover, "db2")
 	doubtful.Lossless = false
 	for step, want := range map[*witnessv1.AdviceStep]string{
 		off:      `^before you give up any data.*--dry-run; or MAY LOSE COMMITS: .*first switch off db1.*--accept-loss$`,
@@ -65,9 +65,9 @@ func TestWordingOfSteps(t *testing.T) {
 		restored: `^MAY LOSE COMMITS: keep the older data of db1, as after an intended restore`,
 		doubtful: `^wait: db2 takes over automatically; the new primary may lack commits`,
 		// A node of a later release, and a field that was forgotten.
-		lossyStep("new_step", "db2"):                 `^MAY LOSE COMMITS: upgrade witnessctl.*\(new_step db2\)$`,
-		lossyStep(advice.Resume, ""):                 `^MAY LOSE COMMITS: `,
-		safeStep(advice.BringBack, "new_one", "db2"): `^bring db2 back`,
+		lossyStep("new_step", "db2"):                         `^MAY LOSE COMMITS: upgrade witnessctl.*\(new_step db2\)$`,
+		lossyStep(protocol.AdviseResume, ""):                 `^MAY LOSE COMMITS: `,
+		safeStep(protocol.AdviceBringBack, "new_one", "db2"): `^bring db2 back`,
 	} {
 		got := view.Diagnose(nodetest.Pair("sales", nodetest.Exposed, advised(step)), nil).Remedy()
 		if !regexp.MustCompile(want).MatchString(got) {
@@ -77,7 +77,7 @@ func TestWordingOfSteps(t *testing.T) {
 }
 
 func TestDelayedBestCopyIsNotToBePromoted(t *testing.T) {
-	p := withReplicas(nodetest.Exposed, advised(safeStep(advice.Fix, advice.FixBestCopy, "db3")))
+	p := withReplicas(nodetest.Exposed, advised(safeStep(protocol.AdviceFix, protocol.AdviseFixBestCopy, "db3")))
 	view.FindReplica(p, "db3").Replica.Delay = durationpb.New(time.Hour)
 	if got := view.Diagnose(p, nil).Remedy(); !strings.HasPrefix(got, "back up the data of db3") {
 		t.Error(got)
@@ -115,7 +115,7 @@ func TestKnownLossStepNamesItsHostOnce(t *testing.T) {
 		"to arm the pair again, fix that (run on db1)": {Command: "psql", CommandHost: "db1"},
 		"to arm the pair again, remove it (on db1)":    {Remedy: "remove it"},
 	} {
-		p := nodetest.Pair("sales", nodetest.Exposed, advised(safeStep(advice.Fix, advice.FixKnownLoss, "db1")))
+		p := nodetest.Pair("sales", nodetest.Exposed, advised(safeStep(protocol.AdviceFix, protocol.AdviseFixKnownLoss, "db1")))
 		w.Code, w.Host, w.Severity = "binlog_filter", "db1", witnessv1.Severity_SEVERITY_CRITICAL
 		p.Hosts[0].Report.Engine.Warnings = []*witnessv1.Warning{w}
 		if got := view.Diagnose(p, nil).Remedy(); !strings.HasPrefix(got, want) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/oldtext"
-	"github.com/witnessd/witnessd/internal/place"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -82,7 +82,7 @@ func CaughtUp(p *witnessv1.Pair, host string) bool {
 }
 
 // siteOf returns the name of a host's site, or "".
-func siteOf(p *witnessv1.Pair, host string) string { return place.SiteOf(findMember(p, host)) }
+func siteOf(p *witnessv1.Pair, host string) string { return protocol.SiteOf(findMember(p, host)) }
 
 // replicaStatus returns a replica's state, and the details unless it is healthy. It never uses an overdue report.
 func replicaStatus(p *witnessv1.Pair, c *witnessv1.ReplicaState) (state table.Cell, detail string) {

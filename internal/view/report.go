@@ -10,7 +10,6 @@ import (
 
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 // ParseQuarter parses a quarter such as 2026Q4; "" means the quarter of now. The bounds are in UTC, and until is
@@ -28,8 +27,8 @@ func ParseQuarter(text string, now time.Time) (from, until time.Time, err error)
 }
 
 // DrillReportOf builds the report of a period from the history. Pairs created later do not count as undrilled.
-func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*witnessv1.Event) incident.DrillReport {
-	r := incident.DrillReport{From: from, Until: until, Drills: []incident.DrillResult{}, NotDrilled: []string{}}
+func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*witnessv1.Event) DrillReport {
+	r := DrillReport{From: from, Until: until, Drills: []DrillResult{}, NotDrilled: []string{}}
 	tried, later := map[string]bool{}, map[string]bool{}
 	for _, e := range events {
 		at := e.GetAt().AsTime()
@@ -47,14 +46,14 @@ func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*wit
 		}
 	}
 	slices.Sort(r.NotDrilled)
-	r.Outages = slices.DeleteFunc(IncidentsOf(events), func(i incident.Incident) bool {
-		return i.Kind == incident.Drill || i.Ended.Before(from) || !i.Ended.Before(until)
+	r.Outages = slices.DeleteFunc(IncidentsOf(events), func(i Incident) bool {
+		return i.Kind == Drill || i.Ended.Before(from) || !i.Ended.Before(until)
 	})
 	return r
 }
 
-func parseDrillResult(e *witnessv1.Event) incident.DrillResult {
-	var d incident.DrillResult
+func parseDrillResult(e *witnessv1.Event) DrillResult {
+	var d DrillResult
 	_ = json.Unmarshal([]byte(e.GetRequest()), &d) // there are no figures if the pair was removed
 	d.Pair, d.Ended, d.By, d.Detail = e.GetPairName(), e.GetAt().AsTime(), e.GetBy(), e.GetCause()
 	d.Event, d.Hash = e.GetSequence(), hex.EncodeToString(e.GetHash())
@@ -74,7 +73,7 @@ func parseDrillResult(e *witnessv1.Event) incident.DrillResult {
 }
 
 // DrillReport renders the report as text.
-func (v View) DrillReport(r incident.DrillReport) string {
+func (v View) DrillReport(r DrillReport) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "drills from %s to %s (UTC)\n\n", r.From.Format(time.DateOnly),
 		r.Until.AddDate(0, 0, -1).Format(time.DateOnly))
@@ -111,7 +110,7 @@ func (v View) DrillReport(r incident.DrillReport) string {
 }
 
 // renderOutages renders the report's unplanned outages.
-func (v View) renderOutages(list []incident.Incident) string {
+func (v View) renderOutages(list []Incident) string {
 	if len(list) == 0 {
 		return "no failover or outage was recorded\n"
 	}
@@ -133,14 +132,14 @@ func (v View) renderOutages(list []incident.Incident) string {
 			result.Style = table.Bad
 		}
 		lost := ms(i.LossMs, i.LossMore)
-		switch more := i.LossMore || i.Kind == incident.ForcedPromotion; {
-		case i.Kind == incident.BreakGlass, more && i.LossMs == 0:
+		switch more := i.LossMore || i.Kind == ForcedPromotion; {
+		case i.Kind == BreakGlass, more && i.LossMs == 0:
 			lost.Text = "not known"
 		case i.Unexamined:
 			lost.Text = "none known"
 		case more:
 			lost.Text = "at least " + lost.Text
-		case i.Kind == incident.SiteFailover && i.Measured:
+		case i.Kind == SiteFailover && i.Measured:
 			lost.Text = "at most " + lost.Text
 		}
 		if total += i.OutageMs; !i.Measured || i.OutageMore {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/place"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -109,7 +109,7 @@ func spareCountdown(p *witnessv1.Pair) string {
 
 // isRemote reports whether a replica is in another site than both primary and mirror.
 func isRemote(p *witnessv1.Pair, c *witnessv1.ReplicaState) bool {
-	return !place.SharesSite(c.GetReplica().GetMember(), p.GetMembers())
+	return !protocol.SharesSite(c.GetReplica().GetMember(), p.GetMembers())
 }
 
 func siteStatus(p *witnessv1.Pair) table.Cell {

@@ -1,6 +1,6 @@
 package view
 
-import "github.com/witnessd/witnessd/internal/containerenv"
+import "github.com/witnessd/witnessd/internal/agentfile"
 
 // ServiceAction is what an operator does with a node or an agent.
 type ServiceAction string
@@ -16,7 +16,7 @@ const (
 // in a container, the other nodes and hosts are assumed to do so too.
 func ServiceStep(text, host, unit string, action ServiceAction) NextStep {
 	switch {
-	case containerenv.IsInside(): // The container's name is not known.
+	case agentfile.IsInContainer(): // The container's name is not known.
 		return NextStep{Text: text + " (docker compose " + string(action) + " SERVICE, where SERVICE runs " + host + ")"}
 	case action == ReadServiceLog:
 		return NextStep{Text: text, Command: "sudo journalctl -u " + unit + " -n 50", Host: host}
@@ -26,7 +26,7 @@ func ServiceStep(text, host, unit string, action ServiceAction) NextStep {
 
 // AsRoot returns a command line that runs a command as root on Linux.
 func AsRoot(command string) string {
-	if containerenv.IsInside() {
+	if agentfile.IsInContainer() {
 		return command
 	}
 	return "sudo " + command

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 func makeSick(h *witnessv1.HostState, code string) {

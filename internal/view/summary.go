@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/clientconfig"
 	"github.com/witnessd/witnessd/internal/oldtext"
+	"github.com/witnessd/witnessd/internal/view/clientconfig"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
-	"github.com/witnessd/witnessd/internal/clientconfig"
+	"github.com/witnessd/witnessd/internal/view/clientconfig"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 func TestConnectionStringMatchesClientConfig(t *testing.T) {

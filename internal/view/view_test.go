@@ -8,11 +8,11 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
-	"github.com/witnessd/witnessd/internal/advice"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fake/nodetest"
 )
 
 func plain(width int) view.View {
@@ -57,7 +57,7 @@ func pairsInEveryState() []*witnessv1.Pair {
 		nodetest.Pair("jobs", mirrorServes),
 		nodetest.Pair("keys", withStage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard),
 		nodetest.Pair("ledger", withStage(witnessv1.Stage_STAGE_RESTORED), nodetest.Silent("db2", time.Hour),
-			advised(safeStep(advice.BringBack, advice.BringBackHost, "db2"), lossyStep(advice.AdoptWithoutHost, "db2"))),
+			advised(safeStep(protocol.AdviceBringBack, protocol.AdviseBringBackHost, "db2"), lossyStep(protocol.AdviseAdoptWithoutHost, "db2"))),
 		nodetest.Pair("mail", nodetest.Silent("db2", 5*time.Second), nodetest.Blocked("MIRROR_SILENT",
 			"db2 has not reported for 5s (limit 3s)")),
 		nodetest.Pair("news", nodetest.NeverHeard, nodetest.Blocked("GRACE", "db1 may hold a lease for another 2.5s")),

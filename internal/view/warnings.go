@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/saveddata"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -115,7 +115,7 @@ func warningNote(w *witnessv1.Warning) string {
 // because the former primary is one after a site failover.
 func findSavedData(p *witnessv1.Pair) *witnessv1.Warning {
 	for _, w := range sortBySeverity(currentWarnings(AllHosts(p))) {
-		if !p.GetAsOf().GetStale() && saveddata.IsWarning(w.GetCode()) {
+		if !p.GetAsOf().GetStale() && protocol.IsSavedDataWarning(w.GetCode()) {
 			return w
 		}
 	}
@@ -132,12 +132,12 @@ func findLoss(p *witnessv1.Pair) *witnessv1.Warning {
 }
 
 func isLoss(w *witnessv1.Warning) bool {
-	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL && saveddata.IsWarning(w.GetCode())
+	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL && protocol.IsSavedDataWarning(w.GetCode())
 }
 
 func firstCritical(p *witnessv1.Pair) *witnessv1.Warning {
 	for _, w := range currentWarnings(p.GetHosts()) {
-		if w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL && !saveddata.IsWarning(w.GetCode()) {
+		if w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL && !protocol.IsSavedDataWarning(w.GetCode()) {
 			return w
 		}
 	}

@@ -14,16 +14,12 @@ import (
 	"os"
 	"slices"
 
-	"github.com/witnessd/witnessd/test/bench/internal/drain"
-	"github.com/witnessd/witnessd/test/bench/internal/idle"
-	"github.com/witnessd/witnessd/test/bench/internal/sick"
-	"github.com/witnessd/witnessd/test/bench/internal/speed"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 func main() {
 	measurements := map[string]func(context.Context, []string) error{
-		"busy": sick.RunBusy, "drain": drain.Run, "idle": idle.Run, "sick": sick.Run, "speed": speed.Run,
+		"busy": runBusy, "drain": runDrain, "idle": runIdle, "sick": runSick, "speed": runSpeed,
 	}
 	if len(os.Args) < 2 || measurements[os.Args[1]] == nil {
 		fmt.Fprintln(os.Stderr, "bench: name one of", slices.Sorted(maps.Keys(measurements)))

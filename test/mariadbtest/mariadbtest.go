@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // VersionVariable names the environment variable that chooses the version of MariaDB for all tests, such as 11.8.

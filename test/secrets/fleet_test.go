@@ -21,9 +21,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/postgrestest"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // holders are the files that are meant to contain secrets.
@@ -38,7 +38,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	postgrestest.Require(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	f, err := fleet.Start(ctx, fleet.Options{Engine: "postgres", Verbose: true})
+	f, err := lab.Start(ctx, lab.Options{Engine: "postgres", Verbose: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestNoSecretLeaks(t *testing.T) {
 // run is a fleet, its secrets, and all collected output.
 type run struct {
 	t       *testing.T
-	fleet   *fleet.Fleet
+	fleet   *lab.Fleet
 	secrets Secrets
 
 	password, wrong string // of the replication role
@@ -97,7 +97,7 @@ type run struct {
 	calls   int
 }
 
-func newRun(t *testing.T, f *fleet.Fleet) *run {
+func newRun(t *testing.T, f *lab.Fleet) *run {
 	key := []byte(rand.Text() + rand.Text()[:6])
 	r := &run{
 		t: t, fleet: f, secrets: Secrets{}, printed: map[string][]byte{},
@@ -180,7 +180,7 @@ func (r *run) editFile(path string, change func(string) string) {
 }
 
 // newHost creates a host whose replication needs a password, and has the wrong one.
-func (r *run) newHost(name string) *fleet.Host {
+func (r *run) newHost(name string) *lab.Host {
 	r.t.Helper()
 	h, err := r.fleet.NewHost(name)
 	if err != nil {
@@ -193,7 +193,7 @@ func (r *run) newHost(name string) *fleet.Host {
 	return h
 }
 
-func (r *run) writePassfile(h *fleet.Host, password string) {
+func (r *run) writePassfile(h *lab.Host, password string) {
 	r.t.Helper()
 	path := r.writeFile(r.path(h.Name, "passfile"), "*:*:*:witness_replication:"+password+"\n")
 	if os.Getuid() != 0 {
@@ -213,7 +213,7 @@ func (r *run) writePassfile(h *fleet.Host, password string) {
 }
 
 // pairWithPassword creates a pair whose mirror cannot log in at first, and then can.
-func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
+func (r *run) pairWithPassword(ctx context.Context, a, b *lab.Host) {
 	r.t.Helper()
 	if err := a.Initialize(ctx); err != nil {
 		r.t.Fatal(err)
@@ -255,13 +255,13 @@ func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 
 func (r *run) waitFor(ctx context.Context, what string, done func() bool) {
 	r.t.Helper()
-	if !poll.True(ctx, 4*time.Minute, done) {
+	if !testenv.Eventually(ctx, 4*time.Minute, done) {
 		r.t.Fatalf("timed out waiting for: %s", what)
 	}
 }
 
 // collectOutput records the output of the commands and HTTP endpoints.
-func (r *run) collectOutput(ctx context.Context, a, b *fleet.Host) {
+func (r *run) collectOutput(ctx context.Context, a, b *lab.Host) {
 	r.t.Helper()
 	for _, line := range []string{
 		"pair list", "pair show sales", "pair show sales -o json", "pair explain sales", "pair explain sales -o yaml",
@@ -279,7 +279,7 @@ func (r *run) collectOutput(ctx context.Context, a, b *fleet.Host) {
 		r.runCommand(ctx, "witnessd", "config", "check", "--config", r.path(n.ID, "witnessd.yaml"))
 		r.get(ctx, n.HTTP, "metrics", "healthz")
 	}
-	for _, h := range []*fleet.Host{a, b} {
+	for _, h := range []*lab.Host{a, b} {
 		config := r.path(h.Name, "witness-agent.yaml")
 		r.runCommand(ctx, "witness-agent", "config", "check", "--config", config)
 		r.runCommand(ctx, "witness-agent", "doctor", "--config", config)

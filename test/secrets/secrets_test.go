@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/identitytest"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 )
 
 // TestFinds plants a secret in every place and form that the search knows: an empty result is meaningful only if

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/witnessd/witnessd/proto/chain"
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -96,7 +96,7 @@ func (a AuditDetails) wasRefused() bool {
 func (s *state) chainEnabled() bool { return s.level >= levelAudit }
 
 // Head returns the newest event's sequence and its hash in the chain.
-func (l *Ledger) Head() (uint64, chain.Hash) {
+func (l *Ledger) Head() (uint64, protocol.ChainHash) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.state.history.sequence, l.state.history.head
@@ -104,8 +104,8 @@ func (l *Ledger) Head() (uint64, chain.Hash) {
 
 // chainLink returns the fields of an event that are hashed: all except Fact.PairName and Fact.Cause. Every
 // release must produce the same bytes for them from the same log.
-func (e *Event) chainLink() chain.Link {
-	return chain.Link{
+func (e *Event) chainLink() protocol.ChainLink {
+	return protocol.ChainLink{
 		Sequence: e.Sequence, AtMs: e.At, Revision: uint64(e.Fact.Revision), Epoch: uint64(e.Fact.Epoch),
 		BasedOn: uint64(e.Asked.BasedOn), Kind: string(e.Fact.Kind), Pair: string(e.Fact.Pair),
 		Host: string(e.Fact.Host), Procedure: e.Fact.Procedure, By: e.Fact.By, Call: e.Asked.Call, From: e.Asked.From,
@@ -131,21 +131,21 @@ func toAsked(m *logv1.Asked) AuditDetails {
 
 // HashBytes returns the event's hash, or an empty slice if it has none.
 func (e Event) HashBytes() []byte {
-	if e.Hash == (chain.Hash{}) {
+	if e.Hash == (protocol.ChainHash{}) {
 		return []byte{}
 	}
 	return e.Hash[:]
 }
 
 // fromHash omits a zero hash, as the files of earlier releases do.
-func fromHash(h chain.Hash) []byte {
-	if h == (chain.Hash{}) {
+func fromHash(h protocol.ChainHash) []byte {
+	if h == (protocol.ChainHash{}) {
 		return nil
 	}
 	return h[:]
 }
 
-func toHash(b []byte) (h chain.Hash, err error) {
+func toHash(b []byte) (h protocol.ChainHash, err error) {
 	if len(b) != 0 && len(b) != len(h) {
 		return h, fmt.Errorf("invalid hash length of %d bytes", len(b))
 	}

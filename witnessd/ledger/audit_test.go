@@ -4,14 +4,14 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/witnessd/witnessd/proto/chain"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // firstBrokenLink returns the first event whose hash does not follow from its predecessor's, or 0.
-func firstBrokenLink(previous chain.Hash, events []Event) uint64 {
+func firstBrokenLink(previous protocol.ChainHash, events []Event) uint64 {
 	for i, e := range events {
-		if i > 0 && e.Sequence != events[i-1].Sequence+1 || chain.Next(previous, e.chainLink()) != e.Hash {
+		if i > 0 && e.Sequence != events[i-1].Sequence+1 || protocol.NextChainHash(previous, e.chainLink()) != e.Hash {
 			return e.Sequence
 		}
 		previous = e.Hash
@@ -25,11 +25,11 @@ func TestChain(t *testing.T) {
 	n := newNode(t)
 	n.writeLifeCycle()
 	old := n.Events(EventFilter{})
-	if i := slices.IndexFunc(old, func(e Event) bool { return e.Hash != chain.Hash{} }); i < 1 || len(old)-i != 4 {
+	if i := slices.IndexFunc(old, func(e Event) bool { return e.Hash != protocol.ChainHash{} }); i < 1 || len(old)-i != 4 {
 		t.Fatalf("%d events, the first with a hash is number %d", len(old), i)
 	}
 	chained := old[len(old)-4:]
-	if at := firstBrokenLink(chain.Hash{}, chained); at != 0 {
+	if at := firstBrokenLink(protocol.ChainHash{}, chained); at != 0 {
 		t.Errorf("event %d does not follow", at)
 	}
 	kinds := []pair.FactKind{pair.FactChange, pair.FactChange, pair.FactChangeRefused, pair.FactHookFailed}
@@ -47,7 +47,7 @@ func TestChain(t *testing.T) {
 		"moved":   func(e []Event) []Event { e[0], e[1] = e[1], e[0]; return e },
 		"outcome": func(e []Event) []Event { e[2].Asked.Outcome = OutcomeOK; return e },
 	} {
-		if firstBrokenLink(chain.Hash{}, spoil(slices.Clone(chained))) == 0 {
+		if firstBrokenLink(protocol.ChainHash{}, spoil(slices.Clone(chained))) == 0 {
 			t.Errorf("%s: not detected", what)
 		}
 	}

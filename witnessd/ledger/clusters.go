@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
-	"github.com/witnessd/witnessd/witnessd/internal/cluster"
+	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/vote"
+	"github.com/witnessd/witnessd/internal/corosync/vote"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
-	"github.com/witnessd/witnessd/witnessd/internal/cluster"
+	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 

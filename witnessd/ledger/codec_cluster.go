@@ -1,9 +1,9 @@
 package ledger
 
 import (
-	"github.com/witnessd/witnessd/internal/vote"
+	"github.com/witnessd/witnessd/internal/corosync/vote"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
-	"github.com/witnessd/witnessd/witnessd/internal/cluster"
+	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/witnessd/witnessd/proto/chain"
-	"github.com/witnessd/witnessd/witnessd/internal/cluster"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -60,16 +60,16 @@ type Event struct {
 	Sequence uint64 // counts the events of all pairs, from 1 and without gaps
 	At       int64  // the leader's wall clock in milliseconds; never goes backwards
 	Fact     pair.Fact
-	Asked    AuditDetails // set for CHANGE and CHANGE_REFUSED; Request also holds drill and outage figures
-	Hash     chain.Hash   // zero before level 2
+	Asked    AuditDetails       // set for CHANGE and CHANGE_REFUSED; Request also holds drill and outage figures
+	Hash     protocol.ChainHash // zero before level 2
 }
 
 // history holds the events of all pairs. Readers and snapshots share its slices, so events are only appended, and
 // a slice that reaches twice its limit is replaced instead of being shifted.
 type history struct {
-	sequence uint64     // of the last event
-	at       int64      // of the last event
-	head     chain.Hash // of the last event
+	sequence uint64             // of the last event
+	at       int64              // of the last event
+	head     protocol.ChainHash // of the last event
 	window   []*Event
 	global   []*Event // long-term events that concern no pair
 }
@@ -79,7 +79,7 @@ func (h *history) append(chained bool, at int64, f pair.Fact, asked AuditDetails
 	h.at = max(h.at, at)
 	event := &Event{Sequence: h.sequence, At: h.at, Fact: f, Asked: asked}
 	if chained {
-		h.head = chain.Next(h.head, event.chainLink())
+		h.head = protocol.NextChainHash(h.head, event.chainLink())
 		event.Hash = h.head
 	}
 	h.window = appendKept(h.window, event, windowEvents)

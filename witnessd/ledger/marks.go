@@ -1,7 +1,7 @@
 package ledger
 
 import (
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/witnessd/witnessd/internal/oldtext"
-	"github.com/witnessd/witnessd/witnessd/internal/cluster"
+	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 

@@ -4,19 +4,19 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/witnessd/witnessd/internal/advice"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Advice is one step for an operator.
 type Advice struct {
-	advice.Step
-	Request AdminRequest // for a step of kind advice.Request; it has passed [CheckRequest]
+	protocol.AdviceStep
+	Request AdminRequest // for a step of kind protocol.AdviceRequest; it has passed [CheckRequest]
 }
 
 // Advise returns what restores a pair's writes, or else its automatic failover, or else its other hosts; nil if no more
 // than a warning needs attention. The safest step comes first, and each later one is for when those before it are
 // impossible. Like [Condition], advice is computed for readers, and no decision depends on it.
-func Advise(r Record, w Watch, now Instant, facts advice.Facts) []Advice {
+func Advise(r Record, w Watch, now Instant, facts protocol.AdviceFacts) []Advice {
 	w.Pending = Pending{} // it is decided before anyone can act
 	a := adviser{r: &r, w: &w, now: now, facts: facts}
 	a.service, a.secondWriter = w.classifyService(&r, now)
@@ -32,7 +32,7 @@ type adviser struct {
 	r            *Record
 	w            *Watch
 	now          Instant
-	facts        advice.Facts
+	facts        protocol.AdviceFacts
 	service      ServiceState
 	secondWriter HostID
 	ranking      Ranking // see rankCopies
@@ -43,15 +43,15 @@ func (a *adviser) advisePair() {
 	switch r := a.r; {
 	case r.Stage == StageRemoved:
 	case a.service == ServiceSplit:
-		a.add(advice.Fix, advice.IsolateWriter, a.secondWriter)
+		a.add(protocol.AdviceFix, protocol.AdviseIsolateWriter, a.secondWriter)
 	case overrideOf(*r, a.w) != nil:
-		a.add(advice.Wait, advice.AwaitBreakGlass, "").Lossless = false // one side may have to give up its commits
+		a.add(protocol.AdviceWait, protocol.AdviseAwaitBreakGlass, "").Lossless = false // one side may have to give up its commits
 	case awaitsAdoption(*r, *a.w):
 		a.adviseAdoption()
 	case r.Stage != StageReady:
 		a.adviseForming()
 	case agentAhead(*r, *a.w) != "":
-		a.add(advice.Fix, advice.CheckWitness, "")
+		a.add(protocol.AdviceFix, protocol.AdviseCheckWitness, "")
 	case a.needsChoiceOfData():
 		a.adviseChoiceOfData()
 	case a.isPlugPulled():
@@ -59,7 +59,7 @@ func (a *adviser) advisePair() {
 	case a.awaitsProcedure():
 		a.adviseProcedure()
 	case a.service == ServiceUnknown:
-		a.add(advice.Wait, advice.AwaitReports, r.Primary)
+		a.add(protocol.AdviceWait, protocol.AdviseAwaitReports, r.Primary)
 	case a.service == ServiceUnreachable:
 		a.adviseLostPrimary()
 	case a.service == ServiceDown:
@@ -82,18 +82,18 @@ func (a *adviser) advisePair() {
 }
 
 // add appends a step that is no request, and so cannot make the witness give up a commit.
-func (a *adviser) add(kind advice.Kind, code advice.Code, h HostID) *Advice {
-	a.steps = append(a.steps, Advice{Step: advice.Step{Kind: kind, Code: code, Host: string(h), Lossless: true}})
+func (a *adviser) add(kind protocol.AdviceKind, code protocol.AdviceCode, h HostID) *Advice {
+	a.steps = append(a.steps, Advice{AdviceStep: protocol.AdviceStep{Kind: kind, Code: code, Host: string(h), Lossless: true}})
 	return &a.steps[len(a.steps)-1]
 }
 
 // addRequest appends a step unless the pair would refuse its request, and reports whether it did.
-func (a *adviser) addRequest(step advice.Step, req AdminRequest) bool {
+func (a *adviser) addRequest(step protocol.AdviceStep, req AdminRequest) bool {
 	if CheckRequest(*a.r, *a.w, req, a.now) != nil {
 		return false
 	}
-	step.Kind = advice.Request
-	a.steps = append(a.steps, Advice{Step: step, Request: req})
+	step.Kind = protocol.AdviceRequest
+	a.steps = append(a.steps, Advice{AdviceStep: step, Request: req})
 	return true
 }
 
@@ -117,7 +117,7 @@ func (a *adviser) failsOver() bool { return mayFailOverOnLoss(a.r.withoutProcedu
 func (a *adviser) adviseForming() {
 	for _, m := range a.r.Hosts() {
 		if !a.isReporting(m.Host) {
-			a.add(advice.BringBack, advice.BringBackHost, m.Host)
+			a.add(protocol.AdviceBringBack, protocol.AdviseBringBackHost, m.Host)
 			return
 		}
 	}
@@ -137,14 +137,14 @@ func (a *adviser) adviseAdoption() {
 		case a.isReporting(m.Host):
 			withoutFile = cmp.Or(withoutFile, m.Host)
 		default:
-			a.add(advice.BringBack, advice.BringBackHost, m.Host)
-			a.addWaiver(advice.AdoptWithoutHost, m.Host)
+			a.add(protocol.AdviceBringBack, protocol.AdviseBringBackHost, m.Host)
+			a.addWaiver(protocol.AdviseAdoptWithoutHost, m.Host)
 			return
 		}
 	}
-	a.add(advice.Fix, advice.CheckAdoption, "")
+	a.add(protocol.AdviceFix, protocol.AdviseCheckAdoption, "")
 	if withoutFile != "" {
-		a.addWaiver(advice.AdoptWithoutFile, withoutFile)
+		a.addWaiver(protocol.AdviseAdoptWithoutFile, withoutFile)
 	}
 }
 
@@ -157,7 +157,7 @@ func (a *adviser) adviseUnlistedHost() bool {
 		if !mayBeLatest || f.waived || a.r.hasHost(f.host) {
 			continue
 		}
-		step := advice.Step{Code: advice.AddHost, Host: string(f.host), Instance: f.instance, Lossless: true}
+		step := protocol.AdviceStep{Code: protocol.AdviseAddHost, Host: string(f.host), Instance: f.instance, Lossless: true}
 		if a.addRequest(step, AddReplicaRequest{Replica: Replica{Member: Member{Host: f.host, Instance: f.instance}}}) {
 			return true
 		}
@@ -166,9 +166,9 @@ func (a *adviser) adviseUnlistedHost() bool {
 }
 
 // addWaiver offers to give up a host, once every host has had time to report.
-func (a *adviser) addWaiver(code advice.Code, h HostID) {
+func (a *adviser) addWaiver(code protocol.AdviceCode, h HostID) {
 	if roll := takeRollCall(*a.r, *a.w, a.now); !roll.awaits(waitUnknownHosts) {
-		a.addRequest(advice.Step{Code: code, Host: string(h)}, WaiveEpochFileRequest{Host: h})
+		a.addRequest(protocol.AdviceStep{Code: code, Host: string(h)}, WaiveEpochFileRequest{Host: h})
 	}
 }
 
@@ -185,7 +185,7 @@ func (a *adviser) isPlugPulled() bool {
 
 func (a *adviser) adviseDrill() {
 	d := a.r.Drill
-	step := a.add(advice.Wait, advice.AwaitDrill, d.Home)
+	step := a.add(protocol.AdviceWait, protocol.AdviseAwaitDrill, d.Home)
 	if !a.isReporting(d.Writer) {
 		step.Other = string(d.Writer)
 	}
@@ -215,20 +215,20 @@ func (a *adviser) awaitsProcedure() bool {
 func (a *adviser) adviseProcedure() {
 	if p := a.r.Procedure; p.Step == StepConfirm {
 		// The primary has been stopped since before the conversion, so either version has every commit.
-		a.addRequest(advice.Step{Code: advice.ContinueUpgrade, Lossless: true}, DecideUpgradeRequest{Procedure: p.ID})
-		a.addRequest(advice.Step{Code: advice.RollBackUpgrade, Lossless: true},
+		a.addRequest(protocol.AdviceStep{Code: protocol.AdviseContinueUpgrade, Lossless: true}, DecideUpgradeRequest{Procedure: p.ID})
+		a.addRequest(protocol.AdviceStep{Code: protocol.AdviseRollBackUpgrade, Lossless: true},
 			DecideUpgradeRequest{Procedure: p.ID, Rollback: true})
 	}
 	if len(a.steps) == 0 {
 		// A forced promotion has accepted its loss already.
 		accepted := a.r.Procedure.AcceptLoss || a.r.promotesReplica()
 		stated := a.r.Cost.isOpenFor(a.r.Procedure.ID) && (a.r.Cost.LossMore || a.r.Cost.Loss > 0)
-		a.add(advice.Wait, advice.AwaitProcedure, "").Lossless = !accepted && !stated
+		a.add(protocol.AdviceWait, protocol.AdviseAwaitProcedure, "").Lossless = !accepted && !stated
 	}
 }
 
 func (a *adviser) adviseResume() {
-	a.addRequest(advice.Step{Code: advice.Resume, Lossless: true}, CommandRequest{Body: SetMode{Mode: ModeAutomatic}})
+	a.addRequest(protocol.AdviceStep{Code: protocol.AdviseResume, Lossless: true}, CommandRequest{Body: SetMode{Mode: ModeAutomatic}})
 }
 
 // adviseWaitingCommits lists the ways to end the wait of a strict pair's commits.
@@ -236,13 +236,13 @@ func (a *adviser) adviseWaitingCommits() {
 	if !a.facts.CloneBlocked || !a.isReporting(a.r.Mirror) {
 		a.adviseMirror()
 		if len(a.steps) == 0 {
-			a.add(advice.Wait, advice.AwaitCatchUp, a.r.Mirror)
+			a.add(protocol.AdviceWait, protocol.AdviseAwaitCatchUp, a.r.Mirror)
 		}
 	}
 	a.adviseExchange()
 	relaxed := a.r.Policy
 	relaxed.Strict = false
-	a.addRequest(advice.Step{Code: advice.EndStrict, Lossless: true}, CommandRequest{Body: SetPolicy{Policy: relaxed}})
+	a.addRequest(protocol.AdviceStep{Code: protocol.AdviseEndStrict, Lossless: true}, CommandRequest{Body: SetPolicy{Policy: relaxed}})
 }
 
 // adviseMirror adds what makes the mirror a synchronous standby again, unless it is one.
@@ -251,24 +251,24 @@ func (a *adviser) adviseMirror() {
 	mirror := a.host(h)
 	switch {
 	case a.host(a.r.Primary).Current().MirrorOptional && slices.Contains(a.facts.Drained, string(h)):
-		a.add(advice.Fix, advice.EndDrain, h)
+		a.add(protocol.AdviceFix, protocol.AdviseEndDrain, h)
 	case mirror.Contact == Awaited, mirror.Current().Starting:
-		a.add(advice.Wait, advice.AwaitReports, h)
+		a.add(protocol.AdviceWait, protocol.AdviseAwaitReports, h)
 	case mirror.Contact == Unreachable:
-		a.add(advice.BringBack, advice.BringBackStandby, h)
+		a.add(protocol.AdviceBringBack, protocol.AdviseBringBackStandby, h)
 	case a.hasSickDisk(h):
-		a.add(advice.Fix, advice.RepairDisk, h)
+		a.add(protocol.AdviceFix, protocol.AdviseRepairDisk, h)
 	case mirror.Current().Complaint != "" && (a.isWorking(h) || !mirror.Follows()):
-		a.add(advice.Fix, advice.FixError, h)
+		a.add(protocol.AdviceFix, protocol.AdviseFixError, h)
 	case a.w.findArmingBlocker(a.r) != "" && !a.isWorking(h):
-		a.add(advice.Fix, advice.FixKnownLoss, a.w.findArmingBlocker(a.r))
+		a.add(protocol.AdviceFix, protocol.AdviseFixKnownLoss, a.w.findArmingBlocker(a.r))
 	case a.isOlder(h):
-		a.add(advice.Wait, advice.AwaitCatchUp, h)
+		a.add(protocol.AdviceWait, protocol.AdviseAwaitCatchUp, h)
 	case a.r.Right != RightSole:
 	case !a.isWorking(h) && !mirror.Follows():
-		a.add(advice.Fix, advice.FixReplication, h)
+		a.add(protocol.AdviceFix, protocol.AdviseFixReplication, h)
 	default:
-		a.add(advice.Wait, advice.AwaitCatchUp, h)
+		a.add(protocol.AdviceWait, protocol.AdviseAwaitCatchUp, h)
 	}
 }
 
@@ -290,7 +290,7 @@ func (a *adviser) adviseExchange() {
 		}
 	}
 	for _, h := range slices.Concat(near, far) {
-		if a.addRequest(advice.Step{Code: advice.ReplaceMirror, Host: string(h), Lossless: true}, ExchangeRequest{Host: h}) {
+		if a.addRequest(protocol.AdviceStep{Code: protocol.AdviseReplaceMirror, Host: string(h), Lossless: true}, ExchangeRequest{Host: h}) {
 			return
 		}
 	}
@@ -303,16 +303,16 @@ func (a *adviser) adviseRoutine() {
 		_, duplicated := a.w.DuplicateOf(*a.r, h, a.now)
 		switch view := a.host(h); {
 		case duplicated:
-			a.add(advice.Fix, advice.RemoveDuplicate, h).Routine = true
+			a.add(protocol.AdviceFix, protocol.AdviseRemoveDuplicate, h).Routine = true
 		case view.Contact == Unreachable:
-			a.add(advice.BringBack, advice.BringBackStandby, h).Routine = true
+			a.add(protocol.AdviceBringBack, protocol.AdviseBringBackStandby, h).Routine = true
 		case a.hasSickDisk(h):
-			a.add(advice.Fix, advice.RepairDisk, h).Routine = true
+			a.add(protocol.AdviceFix, protocol.AdviseRepairDisk, h).Routine = true
 		case view.Current().Complaint != "" && !view.Current().Starting:
-			a.add(advice.Fix, advice.FixError, h).Routine = true
+			a.add(protocol.AdviceFix, protocol.AdviseFixError, h).Routine = true
 		}
 	}
 	for _, h := range a.facts.Drained {
-		a.add(advice.Fix, advice.EndDrain, HostID(h)).Routine = true
+		a.add(protocol.AdviceFix, protocol.AdviseEndDrain, HostID(h)).Routine = true
 	}
 }

@@ -3,7 +3,7 @@ package pair
 import (
 	"slices"
 
-	"github.com/witnessd/witnessd/internal/advice"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // This file has the advice for a primary that has failed or has lost data. Apart from the adoption of a restored pair,
@@ -14,39 +14,39 @@ import (
 func (a *adviser) adviseLostPrimary() {
 	r := a.r
 	if h := a.findHostReachingPrimary(); h != "" {
-		a.add(advice.Fix, advice.FixConnection, r.Primary).Other = string(h)
+		a.add(protocol.AdviceFix, protocol.AdviseFixConnection, r.Primary).Other = string(h)
 		return
 	}
 	if a.failsOver() {
-		code := advice.AwaitFailover
+		code := protocol.AdviseAwaitFailover
 		if FailoverBlocker(r.withoutProcedure(), *a.w, a.now) != nil {
-			code = advice.AwaitFailoverAttempt
+			code = protocol.AdviseAwaitFailoverAttempt
 		}
 		a.addFailoverWait(code, r.Mirror)
-		a.add(advice.BringBack, advice.BringBackPrimary, r.Primary)
+		a.add(protocol.AdviceBringBack, protocol.AdviseBringBackPrimary, r.Primary)
 		return
 	}
-	a.add(advice.BringBack, advice.BringBackPrimary, r.Primary)
+	a.add(protocol.AdviceBringBack, protocol.AdviseBringBackPrimary, r.Primary)
 	switch mirror := a.host(r.Mirror); {
 	case mirror.Contact == Reporting:
 		if !mirror.Current().Engine.Promotable {
-			a.add(advice.Fix, advice.FixPromotion, r.Mirror)
+			a.add(protocol.AdviceFix, protocol.AdviseFixPromotion, r.Mirror)
 		}
 	case r.Policy.SiteLimit > 0 && SiteVerdict(r.withoutProcedure(), *a.w, a.now).Ready():
-		a.add(advice.Wait, advice.AwaitSiteFailover, r.SiteStandby).Lossless = false
+		a.add(protocol.AdviceWait, protocol.AdviseAwaitSiteFailover, r.SiteStandby).Lossless = false
 		return
 	case r.Right == RightLeased:
-		a.add(advice.BringBack, advice.BringBackSynchronous, r.Mirror)
+		a.add(protocol.AdviceBringBack, protocol.AdviseBringBackSynchronous, r.Mirror)
 	default:
-		a.add(advice.BringBack, advice.BringBackLagging, r.Mirror)
+		a.add(protocol.AdviceBringBack, protocol.AdviseBringBackLagging, r.Mirror)
 	}
-	a.addBestPromotion(advice.ConsiderPromotion)
+	a.addBestPromotion(protocol.AdviseConsiderPromotion)
 }
 
 // addFailoverWait adds the wait for an automatic failover, which is lossless only with a complete mirror.
-func (a *adviser) addFailoverWait(code advice.Code, h HostID) *Advice {
+func (a *adviser) addFailoverWait(code protocol.AdviceCode, h HostID) *Advice {
 	complete := a.rankCopies().Find(a.r.Mirror).Complete && a.host(a.r.Mirror).Current().Engine.LossBound == 0
-	step := a.add(advice.Wait, code, h)
+	step := a.add(protocol.AdviceWait, code, h)
 	step.Lossless = complete
 	return step
 }
@@ -71,18 +71,18 @@ func (a *adviser) adviseStoppedPrimary() {
 	}
 	switch {
 	case failsOver:
-		a.addFailoverWait(advice.AwaitRecovery, r.Primary).Other = string(r.Mirror)
+		a.addFailoverWait(protocol.AdviseAwaitRecovery, r.Primary).Other = string(r.Mirror)
 	case !a.isReporting(r.Mirror) && r.Right == RightLeased:
-		a.add(advice.BringBack, advice.BringBackSynchronous, r.Mirror)
+		a.add(protocol.AdviceBringBack, protocol.AdviseBringBackSynchronous, r.Mirror)
 	case primary.Complaint == "" && a.isWorking(r.Primary):
-		a.add(advice.Wait, advice.AwaitStart, r.Primary)
+		a.add(protocol.AdviceWait, protocol.AdviseAwaitStart, r.Primary)
 	}
-	a.add(advice.Fix, advice.FixDatabase, r.Primary)
+	a.add(protocol.AdviceFix, protocol.AdviseFixDatabase, r.Primary)
 	if r.Mode != ModeAutomatic {
 		a.adviseResume()
 	}
 	if !failsOver {
-		a.addBestPromotion(advice.ConsiderPromotion)
+		a.addBestPromotion(protocol.AdviseConsiderPromotion)
 	}
 }
 
@@ -94,23 +94,23 @@ func (a *adviser) adviseRefusedStart() bool {
 	mirrorUnfit := a.isOlder(r.Mirror) || a.host(r.Mirror).Current().Engine.NotPromotable != ""
 	switch {
 	case best != "" && r.Right == RightSole:
-		fix := a.add(advice.Fix, advice.FixStart, r.Primary)
+		fix := a.add(protocol.AdviceFix, protocol.AdviseFixStart, r.Primary)
 		if mirrorHasMore {
 			best = r.Mirror
 		}
 		fix.Other, fix.OtherHasMore = string(best), a.reportsMoreThanPrimary(best)
-		a.addBestPromotion(advice.Promote)
+		a.addBestPromotion(protocol.AdvisePromote)
 	case !mirrorUnfit:
 		return false
 	case mirrorHasMore:
-		a.add(advice.Fix, advice.FixBetterMirror, r.Mirror).Other = string(r.Primary)
-		a.addBestPromotion(advice.ConsiderPromotion)
+		a.add(protocol.AdviceFix, protocol.AdviseFixBetterMirror, r.Mirror).Other = string(r.Primary)
+		a.addBestPromotion(protocol.AdviseConsiderPromotion)
 	default:
-		fix := a.add(advice.Fix, advice.FixStartAlone, r.Primary)
+		fix := a.add(protocol.AdviceFix, protocol.AdviseFixStartAlone, r.Primary)
 		if a.mayHaveMoreThanPrimary(r.Mirror) {
 			fix.Other = string(r.Mirror)
 		}
-		a.addBestPromotion(advice.ConsiderPromotion)
+		a.addBestPromotion(protocol.AdviseConsiderPromotion)
 	}
 	return true
 }
@@ -178,28 +178,28 @@ func (a *adviser) adviseChoiceOfData() {
 		a.adviseKeepers()
 		return
 	}
-	a.add(advice.BringBack, advice.BringBackDisks, r.Primary)
+	a.add(protocol.AdviceBringBack, protocol.AdviseBringBackDisks, r.Primary)
 	if !a.isReporting(r.Mirror) {
-		a.add(advice.BringBack, advice.BringBackCopy, r.Mirror)
+		a.add(protocol.AdviceBringBack, protocol.AdviseBringBackCopy, r.Mirror)
 	}
 	// Tables that are ahead of their binlog lack few commits, while a lagging mirror may lack any number. The ranking
 	// cannot see that, because it compares positions.
 	prefersPrimary := slices.Contains(a.facts.BinlogIncomplete, string(r.Primary)) && !a.w.mirrorWasComplete(r)
-	if prefersPrimary && a.addPromotion(advice.KeepOlderPrimary, r.Primary) {
+	if prefersPrimary && a.addPromotion(protocol.AdviseKeepOlderPrimary, r.Primary) {
 		a.steps[len(a.steps)-1].Other = string(r.Mirror)
 	}
 	for rank, c := range a.rankCopies() {
 		switch {
 		case c.Promotable || !c.Reachable || c.Host == r.Primary:
 		case rank == 0:
-			a.add(advice.Fix, advice.FixBestCopy, c.Host)
+			a.add(protocol.AdviceFix, protocol.AdviseFixBestCopy, c.Host)
 		case a.host(c.Host).Current().Engine.SystemID == "":
-			a.add(advice.Fix, advice.CheckDisk, c.Host)
+			a.add(protocol.AdviceFix, protocol.AdviseCheckDisk, c.Host)
 		}
 	}
-	a.addBestPromotion(advice.Promote)
+	a.addBestPromotion(protocol.AdvisePromote)
 	if !prefersPrimary {
-		a.addPromotion(advice.KeepOlderPrimary, r.Primary)
+		a.addPromotion(protocol.AdviseKeepOlderPrimary, r.Primary)
 	}
 }
 
@@ -208,25 +208,25 @@ func (a *adviser) adviseChoiceOfData() {
 // is still named.
 func (a *adviser) adviseKeepers() {
 	if !a.isReporting(a.r.Primary) {
-		a.add(advice.BringBack, advice.BringBackHost, a.r.Primary)
+		a.add(protocol.AdviceBringBack, protocol.AdviseBringBackHost, a.r.Primary)
 	}
 	keepers := slices.DeleteFunc(slices.Clone(a.rankCopies()), func(c Copy) bool {
 		return !a.isKeeper(Member{Host: c.Host})
 	})
 	for _, c := range keepers {
-		if !a.addRequest(advice.Step{Code: advice.RecloneKeeper, Host: string(c.Host)}, RecloneRequest{Host: c.Host}) {
-			a.add(advice.Fix, advice.FixReclone, c.Host)
+		if !a.addRequest(protocol.AdviceStep{Code: protocol.AdviseRecloneKeeper, Host: string(c.Host)}, RecloneRequest{Host: c.Host}) {
+			a.add(protocol.AdviceFix, protocol.AdviseFixReclone, c.Host)
 		}
 	}
 	for _, c := range keepers {
-		if a.addPromotion(advice.PromoteKeeper, c.Host) {
+		if a.addPromotion(protocol.AdvisePromoteKeeper, c.Host) {
 			return
 		}
 	}
-	a.add(advice.Fix, advice.FixBestCopy, keepers[0].Host)
+	a.add(protocol.AdviceFix, protocol.AdviseFixBestCopy, keepers[0].Host)
 	if a.isOlder(a.r.Primary) && !a.failsOver() { // Writes have stopped, and a delayed keeper is never promoted.
-		a.addBestPromotion(advice.Promote)
-		a.addPromotion(advice.KeepOlderPrimary, a.r.Primary)
+		a.addBestPromotion(protocol.AdvisePromote)
+		a.addPromotion(protocol.AdviseKeepOlderPrimary, a.r.Primary)
 	}
 }
 
@@ -240,14 +240,14 @@ func (a *adviser) rankCopies() Ranking {
 
 // addBestPromotion adds the forced promotion of the best standby that the pair would accept. If it would refuse all,
 // the refusal of the best one names what is left to do.
-func (a *adviser) addBestPromotion(code advice.Code) {
+func (a *adviser) addBestPromotion(code protocol.AdviceCode) {
 	for _, c := range a.rankCopies() {
 		if c.Promotable && a.addPromotion(code, c.Host) {
 			return
 		}
 	}
 	if best := a.findBestStandby(); best != "" {
-		a.add(advice.Fix, advice.CheckPromotion, best)
+		a.add(protocol.AdviceFix, protocol.AdviseCheckPromotion, best)
 	}
 }
 
@@ -257,7 +257,7 @@ func (a *adviser) findBestStandby() HostID {
 
 // addPromotion adds the forced promotion of any host, and reports whether the pair would accept it. The request accepts
 // a loss, so the step is never lossless: the copies can change before it is sent.
-func (a *adviser) addPromotion(code advice.Code, h HostID) bool {
+func (a *adviser) addPromotion(code protocol.AdviceCode, h HostID) bool {
 	r := a.r
 	if h != r.Primary && !a.rankCopies().Find(h).Promotable {
 		return false // the procedure would start, and then fail
@@ -270,7 +270,7 @@ func (a *adviser) addPromotion(code advice.Code, h HostID) bool {
 	if r.IsReplica(h) && !a.isReporting(r.Mirror) {
 		off = append(off, r.Mirror)
 	}
-	step := advice.Step{Code: code, Host: string(h)}
+	step := protocol.AdviceStep{Code: code, Host: string(h)}
 	for _, name := range off {
 		step.HostsOff = append(step.HostsOff, string(name))
 	}

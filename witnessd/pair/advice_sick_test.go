@@ -3,8 +3,8 @@ package pair_test
 import (
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/durability"
-	"github.com/witnessd/witnessd/internal/hosthealth"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -60,7 +60,7 @@ func TestSickPrimaryIsLeftOnlyWithoutLoss(t *testing.T) {
 	wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{LeavesSick: true}), pair.ReasonExposed)
 
 	l = armedLeader(t)
-	l.sendReport("a", withFindings(durability.Findings{Unconfirmed: "lowered"}))
+	l.sendReport("a", withFindings(protocol.DurabilityFindings{Unconfirmed: "lowered"}))
 	wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{LeavesSick: true}), pair.ReasonLossNotExcluded)
 
 	l = armedLeader(t)

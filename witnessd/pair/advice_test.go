@@ -6,14 +6,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/advice"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // wantAdvice compares the steps, written as "code host>other". A "+" after other means that it has more, "-h" that h
 // must be off, and a final "!" that the step may lose commits. It also checks that the pair accepts each request.
-func (l *leader) wantAdvice(facts advice.Facts, want ...string) {
+func (l *leader) wantAdvice(facts protocol.AdviceFacts, want ...string) {
 	l.t.Helper()
 	var got []string
 	for _, a := range pair.Advise(l.r, l.w, l.now, facts) {
@@ -31,7 +31,7 @@ func (l *leader) wantAdvice(facts advice.Facts, want ...string) {
 			text += "!"
 		}
 		got = append(got, text)
-		if (a.Kind == advice.Request) != (a.Request != nil) {
+		if (a.Kind == protocol.AdviceRequest) != (a.Request != nil) {
 			l.t.Errorf("%s is of kind %d, with the request %v", text, a.Kind, a.Request)
 		}
 		if trial := *l; a.Request != nil {
@@ -43,7 +43,7 @@ func (l *leader) wantAdvice(facts advice.Facts, want ...string) {
 	}
 }
 
-var noFacts advice.Facts
+var noFacts protocol.AdviceFacts
 
 func notServing(r *pair.Report) { r.Serving, r.Engine.Stopped = false, true }
 
@@ -71,13 +71,13 @@ func TestAdviceForMirror(t *testing.T) {
 	l.wantAdvice(noFacts, "await_catch_up b")
 	l.reportCutOff("b")
 	l.wantAdvice(noFacts, "fix_replication b")
-	l.wantAdvice(advice.Facts{Working: []string{"b"}}, "await_catch_up b")
+	l.wantAdvice(protocol.AdviceFacts{Working: []string{"b"}}, "await_catch_up b")
 	l.sendReport("b", complaining)
 	l.wantAdvice(noFacts, "fix_error b")
 	l.after(5 * time.Second)
 	l.sendReport("a", func(r *pair.Report) { r.MirrorOptional = true })
 	l.wantAdvice(noFacts, "bring_back_standby b")
-	l.wantAdvice(advice.Facts{Drained: []string{"b"}}, "end_drain b")
+	l.wantAdvice(protocol.AdviceFacts{Drained: []string{"b"}}, "end_drain b")
 	l.mustSubmit(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 	l.wantAdvice(noFacts, "bring_back_standby b", "resume")
 	l.sendReports("b")
@@ -96,7 +96,7 @@ func TestAdviceForWaitingCommits(t *testing.T) {
 	l.sendAllReports()
 	l.sendReport("a", withReplicaFields, func(r *pair.Report) { r.CommitsWait = true })
 	l.reportCutOff("b")
-	cloning := advice.Facts{Working: []string{"b"}}
+	cloning := protocol.AdviceFacts{Working: []string{"b"}}
 	l.wantAdvice(cloning, "await_catch_up b", "replace_mirror c", "end_strict")
 	cloning.CloneBlocked = true
 	l.reportCutOff("c")
@@ -142,7 +142,7 @@ func TestAdviceForStoppedPrimary(t *testing.T) {
 	l = formedLeader(t)
 	l.sendReport("a", notServing)
 	l.wantAdvice(noFacts, "fix_database a", "consider_promotion b!")
-	l.wantAdvice(advice.Facts{Working: []string{"a"}}, "await_start a", "fix_database a", "consider_promotion b!")
+	l.wantAdvice(protocol.AdviceFacts{Working: []string{"a"}}, "await_start a", "fix_database a", "consider_promotion b!")
 }
 
 // The remedy of a primary that refuses to start may be to accept a loss, so the advice must name a better copy.
@@ -203,7 +203,7 @@ func TestAdviceForOlderData(t *testing.T) {
 	l.sendReport("a", holding(1, 50), lackingMark, steppedDown)
 	l.reportCutOff("b", holding(1, 90))
 	l.wantAdvice(noFacts, "bring_back_disks a", "promote b!", "keep_older_primary a!")
-	incomplete := func(host string) advice.Facts { return advice.Facts{BinlogIncomplete: []string{host}} }
+	incomplete := func(host string) protocol.AdviceFacts { return protocol.AdviceFacts{BinlogIncomplete: []string{host}} }
 	l.wantAdvice(incomplete("a"), "bring_back_disks a", "keep_older_primary a>b!", "promote b!")
 	l.wantAdvice(incomplete("b"), "bring_back_disks a", "promote b!", "keep_older_primary a!")
 	l.reportCutOff("b", holding(1, 90), afterPowerLoss)
@@ -321,10 +321,10 @@ func TestAdviceNamesTheErrorThatAProcedureWaitsFor(t *testing.T) {
 	l := leaderRunning(t, pair.KindUpgrade, pair.StepArm, "a")
 	l.wantAdvice(noFacts, "await_procedure")
 	l.sendReport("b", withReplicaFields, complaining)
-	if steps := pair.Advise(l.r, l.w, l.now, noFacts); steps[0].Code != advice.FixError {
+	if steps := pair.Advise(l.r, l.w, l.now, noFacts); steps[0].Code != protocol.AdviseFixError {
 		t.Errorf("got %+v", steps)
 	}
-	l.wantAdvice(advice.Facts{Working: []string{"b"}}, "await_procedure")
+	l.wantAdvice(protocol.AdviceFacts{Working: []string{"b"}}, "await_procedure")
 	l.sendReport("b", withReplicaFields, complaining, func(r *pair.Report) { r.Starting = true })
 	l.wantAdvice(noFacts, "await_procedure")
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Apply executes one command on the record. Every node calls it in log order and gets the same result. entry is
@@ -363,7 +363,7 @@ func (r *Record) endProcedure(b EndProcedure, at int64) (Fact, *Refusal) {
 	kind, word := FactProcedureDone, "done"
 	if !b.Done {
 		kind, word = FactProcedureFailed, "failed"
-		if r.stepOrder(r.Mirror).Kind == task.Reclone {
+		if r.stepOrder(r.Mirror).Kind == protocol.TaskReclone {
 			r.RecloneWithdrawn = r.Revision + 1 // the revision of this command
 		}
 	} else if r.Cost.isOpenFor(b.ID) {

@@ -3,7 +3,7 @@ package pair
 import (
 	"fmt"
 
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // A planned handover begins with a checkpoint, which takes as long as the primary's dirty buffers require. Users see
@@ -15,7 +15,7 @@ const checkpointStep = "checkpoint"
 
 // checkpointClock keeps the time of a checkpoint out of the release timeout.
 type checkpointClock struct {
-	progress          task.Checkpoint // as last reported
+	progress          protocol.TaskCheckpoint // as last reported
 	began, advancedAt Instant
 	// releaseSince is when the release timeout began to count; 0: no checkpoint has ended.
 	releaseSince Instant
@@ -23,7 +23,7 @@ type checkpointClock struct {
 
 // track records the primary's latest report. The release timeout counts from the end of the first checkpoint. Later
 // ones only suspend it, or a primary that keeps retrying its handover would never time out.
-func (c *checkpointClock) track(p task.Checkpoint, now Instant) {
+func (c *checkpointClock) track(p protocol.TaskCheckpoint, now Instant) {
 	starts, ends := p.IsRunning() && !c.progress.IsRunning(), !p.IsRunning() && c.progress.IsRunning()
 	switch {
 	case starts:

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -13,7 +13,7 @@ import (
 func (l *leader) serveFor(d time.Duration, advances func() uint64) {
 	for ; d > 0 && l.r.Procedure != nil; d -= time.Second {
 		l.after(time.Second)
-		l.sendReport("a", func(r *pair.Report) { r.Checkpoint = task.Checkpoint{Advances: advances(), Detail: "2 GB"} })
+		l.sendReport("a", func(r *pair.Report) { r.Checkpoint = protocol.TaskCheckpoint{Advances: advances(), Detail: "2 GB"} })
 		l.sendReports("b")
 		l.requestLease("a")
 	}

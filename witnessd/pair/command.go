@@ -3,7 +3,7 @@ package pair
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // Command is a proposed change to one pair's record. It carries the revision and the term on which it was

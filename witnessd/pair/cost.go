@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/durability"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Toll is the write downtime and the data loss that a change of primary causes.
@@ -84,7 +84,7 @@ func (w *Watch) examinationDue(r *Record, now Instant) Note {
 	firstRejoin := followed == c.FormerEpoch || followed < c.FormerEpoch && r.Epoch == c.FormerEpoch+1
 	rejoined := former.Examination.Epoch == uint64(r.Epoch) && former.Engine.Following
 	// Rows that were never replicated do not show in a rejoin. This leader may not have seen the warning in time.
-	var none durability.Findings
+	var none protocol.DurabilityFindings
 	noFindings := former.Engine.Durability == none && w.lastKnown(*r, r.Primary).durability == none
 	if !firstRejoin || !rejoined || !noFindings {
 		return Note{}

@@ -1,4 +1,4 @@
-// Package pair is the witness's half of the failover protocol; agent/hold is the hosts' half. It consists of two
+// Package pair is the witness's half of the failover protocol; agent/lease is the hosts' half. It consists of two
 // pure functions:
 //
 //   - [Record.Apply] executes a committed [Command] on the replicated [Record]. Every node calls it, in log order.

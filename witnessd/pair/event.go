@@ -3,8 +3,8 @@ package pair
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/internal/lineage"
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // Event is an input to [Step]. Only the types below implement it.
@@ -219,7 +219,7 @@ type Answer struct {
 	// SiteCandidate is as returned by [SiteCandidate], for the primary only.
 	SiteCandidate HostID
 	// Task is the host's part in a reclone or an upgrade.
-	Task  task.Order
+	Task  protocol.TaskOrder
 	Marks lineage.Marks
 	// LocalDataCheck is for the primary only.
 	LocalDataCheck LocalDataCheck

@@ -3,7 +3,7 @@ package pair
 import (
 	"fmt"
 
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // checkPrimaryIsNewer protects the data of a new pair's mirror, which the primary's replaces. When a pair is

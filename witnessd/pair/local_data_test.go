@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/hosthealth"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 

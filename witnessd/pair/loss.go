@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/durability"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // This file has the only judgment of what a promotion would lose. The estimate, the dry run, the ranking and the
@@ -68,7 +68,7 @@ const (
 	olderMirror                 // the mirror lacks the mark
 	staleMark                   // the copy may have booted, and only a lagging mark is left
 	divergedCopy                // a standby keeps acknowledged commits that the primary lacks
-	unconfirmedRows             // see durability.Findings
+	unconfirmedRows             // see protocol.DurabilityFindings
 	unreplicatedRows            // likewise
 )
 
@@ -251,7 +251,7 @@ func (w *Watch) heedWarnings(r *Record, l loss, hosts ...HostID) loss {
 			return l.withdraw(doubt{kind: unconfirmedRows, host: h, detail: text})
 		}
 	}
-	var all durability.Findings
+	var all protocol.DurabilityFindings
 	for _, h := range hosts {
 		all.AddUnreplicated(w.lastKnown(*r, h).durability)
 	}
@@ -266,7 +266,7 @@ func (w *Watch) heedWarnings(r *Record, l loss, hosts ...HostID) loss {
 
 // trackDurability takes the findings of the report. Only a running server whose checks have a result can withdraw a
 // warning: a primary that has just crashed reports none.
-func (s *LastReport) trackDurability(previous durability.Findings) {
+func (s *LastReport) trackDurability(previous protocol.DurabilityFindings) {
 	s.durability = s.Report.Engine.Durability
 	if s.Report.Engine.Stopped || s.durability.Unchecked {
 		s.durability.AddUnreplicated(previous)

@@ -5,21 +5,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/durability"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-func withFindings(findings durability.Findings) func(*pair.Report) {
+func withFindings(findings protocol.DurabilityFindings) func(*pair.Report) {
 	return func(r *pair.Report) { r.Engine.Durability = findings }
 }
 
 // TestWarningMakesLossUnknown checks that estimate, ranking and dry run agree.
 func TestWarningMakesLossUnknown(t *testing.T) {
-	lowered, filter := withFindings(durability.Findings{Unconfirmed: "lowered"}), withFindings(durability.Findings{Unreplicated: "filter"})
+	lowered, filter := withFindings(protocol.DurabilityFindings{Unconfirmed: "lowered"}), withFindings(protocol.DurabilityFindings{Unreplicated: "filter"})
 	crashed := func(r *pair.Report) { r.Serving, r.Engine.Stopped = false, true }
 	handedOver := func(r *pair.Report) { crashed(r); r.Released, r.ReleasedEverything = 1, true }
-	awaitsCheck := withFindings(durability.Findings{Unconfirmed: "no check", AwaitsCheck: true})
+	awaitsCheck := withFindings(protocol.DurabilityFindings{Unconfirmed: "no check", AwaitsCheck: true})
 	otherCheckFails := func(r *pair.Report) { r.Engine.Primary, r.Engine.Durability.Unchecked = true, true }
 	type reports []func(*pair.Report)
 	for name, tt := range map[string]struct {
@@ -29,8 +29,8 @@ func TestWarningMakesLossUnknown(t *testing.T) {
 	}{
 		"on the primary":          {"a", reports{lowered}, "from a: lowered"},
 		"on the mirror":           {"b", reports{filter}, "from b: filter"},
-		"checks fail":             {"a", reports{withFindings(durability.Findings{Unchecked: true, Failing: "stale"})}, "stale"},
-		"withdrawn":               {"a", reports{lowered, withFindings(durability.Findings{})}, ""},
+		"checks fail":             {"a", reports{withFindings(protocol.DurabilityFindings{Unchecked: true, Failing: "stale"})}, "stale"},
+		"withdrawn":               {"a", reports{lowered, withFindings(protocol.DurabilityFindings{})}, ""},
 		"before a crash":          {"a", reports{lowered, crashed}, "lowered"},
 		"before checks failed":    {"a", reports{lowered, otherCheckFails}, "lowered"},
 		"checked at last":         {"a", reports{awaitsCheck, otherCheckFails}, ""},
@@ -70,8 +70,8 @@ func TestRejoinConfirmsTheLoss(t *testing.T) {
 		"a second rejoin":   {rejoin: []func(*pair.Report){examined(2), func(r *pair.Report) { r.Examination.Followed = 2 }}},
 		"only replicating":  {},
 		"an earlier rejoin": {rejoin: []func(*pair.Report){examined(1)}},
-		"checks pending":    {rejoin: []func(*pair.Report){examined(2), withFindings(durability.Findings{Unchecked: true})}},
-		"with a filter":     {rejoin: []func(*pair.Report){examined(2), withFindings(durability.Findings{Unreplicated: "filter"})}},
+		"checks pending":    {rejoin: []func(*pair.Report){examined(2), withFindings(protocol.DurabilityFindings{Unchecked: true})}},
+		"with a filter":     {rejoin: []func(*pair.Report){examined(2), withFindings(protocol.DurabilityFindings{Unreplicated: "filter"})}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := armedLeader(t)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // This file has what reclones and upgrades share. Their steps take as long as the data requires, so they wait for as
@@ -19,31 +19,31 @@ func (r *Record) InMaintenance() bool {
 }
 
 // orderTask returns the task for a host's next response.
-func orderTask(r *Record, w *Watch, h HostID) task.Order {
+func orderTask(r *Record, w *Watch, h HostID) protocol.TaskOrder {
 	switch order := r.stepOrder(h); {
 	case r.RecloneWithdrawn != 0 && h == r.Primary && w.lastKnown(*r, r.Mirror).Report.Revision < r.RecloneWithdrawn &&
 		!order.KeepsExposed():
-		return task.Order{Kind: task.Expose} // the mirror may still act on the order
-	case order.Kind == task.None && r.IsOutdated(h) && !r.IsOutdated(r.Primary):
-		return task.Order{Kind: task.Follow, Version: r.Upgraded.Version}
+		return protocol.TaskOrder{Kind: protocol.TaskExpose} // the mirror may still act on the order
+	case order.Kind == protocol.TaskNone && r.IsOutdated(h) && !r.IsOutdated(r.Primary):
+		return protocol.TaskOrder{Kind: protocol.TaskFollow, Version: r.Upgraded.Version}
 	default:
 		return order
 	}
 }
 
 // stepOrder returns a host's task in the procedure's current step.
-func (r *Record) stepOrder(h HostID) task.Order {
+func (r *Record) stepOrder(h HostID) protocol.TaskOrder {
 	if !r.InMaintenance() {
-		return task.Order{}
+		return protocol.TaskOrder{}
 	}
 	kind := r.recloneTask(h)
 	if r.Procedure.Kind == KindUpgrade {
 		kind = r.upgradeTask(h)
 	}
-	if kind == task.None {
-		return task.Order{}
+	if kind == protocol.TaskNone {
+		return protocol.TaskOrder{}
 	}
-	return task.Order{Kind: kind, Procedure: r.Procedure.ID, Version: r.Procedure.Upgrade.Version}
+	return protocol.TaskOrder{Kind: kind, Procedure: r.Procedure.ID, Version: r.Procedure.Upgrade.Version}
 }
 
 // readResult returns whether a host has completed its task, or else why it has failed; "" if it is still working.
@@ -54,7 +54,7 @@ func readResult(r Record, w *Watch, h HostID, now Instant) (done bool, failure s
 		return false, w.reportAgeText(r, h, now)
 	case s.Heard && !s.Report.supports(r.Procedure.Kind):
 		return false, fmt.Sprintf("the agent of %s was replaced by an earlier release", h)
-	case result.Order.Kind == task.None || result.Order != orderTask(&r, w, h):
+	case result.Order.Kind == protocol.TaskNone || result.Order != orderTask(&r, w, h):
 		return false, ""
 	case result.Err != "":
 		return false, fmt.Sprintf("%s: %s", h, result.Err)

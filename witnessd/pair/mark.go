@@ -3,7 +3,7 @@ package pair
 import (
 	"fmt"
 
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // Rule R27: the witness remembers how far a pair got, and tells every host with each answer. It compares no positions

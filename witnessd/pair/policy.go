@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/timing"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
 // Policy holds the settings that an administrator chooses for a pair. Its durations define the protocol's timing,

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // Rule R21: an operator promotes a replica. That is rule R14 for both members: the mirror may have been the primary a

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // Rule R29: copies are ranked by the data that they hold, not by their roles. A copy is known to have less than another

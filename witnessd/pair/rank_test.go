@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 

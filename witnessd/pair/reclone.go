@@ -3,7 +3,7 @@ package pair
 import (
 	"fmt"
 
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // A reclone of the mirror has the steps expose, clone and arm: a new clone lacks acknowledged commits until it has
@@ -44,14 +44,14 @@ func (req RecloneRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) 
 	return StartProcedure{Procedure: p}, nil
 }
 
-func (r *Record) recloneTask(h HostID) task.Kind {
+func (r *Record) recloneTask(h HostID) protocol.TaskKind {
 	switch p := r.Procedure; {
 	case h == r.Primary && p.Target == r.Mirror && p.Step != StepArm:
-		return task.Expose
+		return protocol.TaskExpose
 	case h == p.Target && p.Step == StepClone:
-		return task.Reclone
+		return protocol.TaskReclone
 	}
-	return task.None
+	return protocol.TaskNone
 }
 
 func awaitReclone(r Record, w *Watch, now Instant) Body {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // Member is one host's half of a pair: its name and the details that its agent has announced.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
 // Rule R19: a replica has no vote. Its reports are kept apart from Watch.Seen, so no decision about the primary and
@@ -266,7 +266,7 @@ func (q *checklist) checkCurrentReplica(r Record, w *Watch, h HostID, now Instan
 		return fmt.Sprintf("%s %s from %s", h, either(follows, "is replicating", "is not replicating"), r.Primary)
 	})
 	known := rep.HearsPartner && rep.PrimaryPosition > 0
-	near := reporting.IsCaughtUp(rep.Engine.Position, rep.PrimaryPosition, rep.Lag.Replayed)
+	near := timing.IsCaughtUp(rep.Engine.Position, rep.PrimaryPosition, rep.Lag.Replayed)
 	q.require(known && near && rep.Lag.Replayed > 0, "replica has caught up", ReasonReplicaBehind, func() string {
 		if !known {
 			return fmt.Sprintf("the lag of %s is unknown, because it cannot reach the agent of %s", h, r.Primary)
@@ -274,9 +274,9 @@ func (q *checklist) checkCurrentReplica(r Record, w *Watch, h HostID, now Instan
 		if rep.Lag.Replayed == 0 {
 			return fmt.Sprintf("the lag of %s is unknown, because it has not caught up since its agent started", h)
 		}
-		limit := reporting.MaxSpareLag.String()
+		limit := timing.MaxSpareLag.String()
 		if rep.Member.Engine == "postgres" {
-			limit = fmt.Sprintf("%d MB or %s", reporting.MaxSpareBehind>>20, limit)
+			limit = fmt.Sprintf("%d MB or %s", timing.MaxSpareBehind>>20, limit)
 		}
 		return fmt.Sprintf("%s is %s %s behind", h, either(near, "not more than", "more than"), limit)
 	})

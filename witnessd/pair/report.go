@@ -3,10 +3,9 @@ package pair
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/internal/durability"
-	"github.com/witnessd/witnessd/internal/hosthealth"
-	"github.com/witnessd/witnessd/internal/lineage"
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // Request is a change to the right that a primary's agent requests (rule R8).
@@ -79,7 +78,7 @@ type Engine struct {
 	// that do not fail over. SlotsMissing is that of a mirror without a usable copy of a slot that should.
 	TablesLeft, SlotsLeft, SlotsMissing string
 	// Durability is what the warnings say about acknowledged rows.
-	Durability durability.Findings
+	Durability protocol.DurabilityFindings
 
 	// MaxReplicas is how many replicas the instance could feed. ReplicaLimit explains why not more.
 	MaxReplicas  int
@@ -194,9 +193,9 @@ type Report struct {
 	Marks            lineage.Marks
 	Examination      lineage.Examination
 
-	Checkpoint             task.Checkpoint // primary: before its handover
-	LocalData              *LocalData      // nil: the engine has none, or the agent is of an earlier release
-	Task                   task.Result
+	Checkpoint             protocol.TaskCheckpoint // primary: before its handover
+	LocalData              *LocalData              // nil: the engine has none, or the agent is of an earlier release
+	Task                   protocol.TaskResult
 	CanReclone, CanUpgrade bool // the agent and its engine support these procedures
 
 	// Shown is the host's full report in the caller's own format, for display. This package never reads it, so

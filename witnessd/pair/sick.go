@@ -1,6 +1,6 @@
 package pair
 
-import "github.com/witnessd/witnessd/internal/hosthealth"
+import "github.com/witnessd/witnessd/internal/protocol/hosthealth"
 
 // withoutSymptoms returns the watch without the primary's failed checks, if a sick disk explains them all and the
 // primary would step down as after a crash (rule R33). That needs nothing of its disk or its database, and the symptoms

@@ -7,7 +7,7 @@ import (
 )
 
 // Rules R23 and R24: automatic site failover. While the pair is site-armed, its primary needs a site lease from
-// Record.SiteStandby (see agent/hold). A site failover has two steps. A procedure first makes the standby stop granting
+// Record.SiteStandby (see agent/lease). A site failover has two steps. A procedure first makes the standby stop granting
 // site leases for good, and the promotion follows when the standby reports that the last one has expired. So no site
 // lease outlives its epoch, whichever host is promoted next.
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // A major upgrade keeps the epoch and the primary, so it cannot create a second writer. Its steps are:
@@ -158,24 +158,24 @@ func (r *Record) recordUpgradeStep(p *Procedure, cause string) {
 	}
 }
 
-func (r *Record) upgradeTask(h HostID) task.Kind {
+func (r *Record) upgradeTask(h HostID) protocol.TaskKind {
 	switch p := r.Procedure; {
 	case p.Step == StepCheck && p.Upgrade.CheckOnly:
-		return task.Check
+		return protocol.TaskCheck
 	case p.Step == StepCheck:
-		return task.Prepare
+		return protocol.TaskPrepare
 	case p.Step == StepClone || p.Step == StepArm:
-		return task.None
+		return protocol.TaskNone
 	case h != r.Primary:
-		return task.Wait
+		return protocol.TaskWait
 	case p.Step == StepExpose:
-		return task.Expose
+		return protocol.TaskExpose
 	case p.Step == StepOpen:
-		return task.Commit
+		return protocol.TaskCommit
 	case p.Step == StepRollback:
-		return task.Revert
+		return protocol.TaskRevert
 	}
-	return task.Convert
+	return protocol.TaskConvert
 }
 
 func advanceUpgrade(r Record, w *Watch, now Instant, late bool) Body {

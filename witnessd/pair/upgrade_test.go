@@ -3,7 +3,7 @@ package pair_test
 import (
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -53,7 +53,7 @@ func TestFailedRollbackEndsTheUpgrade(t *testing.T) {
 	for _, failure := range []func(*pair.Report){
 		func(r *pair.Report) { r.CanUpgrade = false },
 		func(r *pair.Report) {
-			r.Task = task.Result{Order: task.Order{Kind: task.Revert, Procedure: "work"}, Err: "no space"}
+			r.Task = protocol.TaskResult{Order: protocol.TaskOrder{Kind: protocol.TaskRevert, Procedure: "work"}, Err: "no space"}
 		},
 	} {
 		l := leaderRunning(t, pair.KindUpgrade, pair.StepRollback, "a")

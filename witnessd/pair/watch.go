@@ -3,8 +3,8 @@ package pair
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/internal/durability"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // LastReport is the latest report of a host that this leader has received in its own term.
@@ -22,7 +22,7 @@ type LastReport struct {
 	heldFrom     uint64  // a primary's position when it first reported that commits wait; for estimates only
 	olderNoted   Epoch   // in which olderDue has returned a note about this host; 0: none since it last replicated
 
-	durability durability.Findings // see trackDurability
+	durability protocol.DurabilityFindings // see trackDurability
 }
 
 // trackReplication sets replicatedAt from the report, or else from its previous value.

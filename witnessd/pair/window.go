@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/window"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Window is the weekly period in which the witness drills a pair automatically. The zero value disables such
@@ -32,8 +32,8 @@ func (w Window) validate() string {
 	return ""
 }
 
-func (w Window) period() window.Window {
-	return window.Window{
+func (w Window) period() protocol.Window {
+	return protocol.Window{
 		Days: []int{w.Day}, From: time.Duration(w.From) * time.Minute, To: time.Duration(w.To) * time.Minute,
 	}
 }
@@ -43,7 +43,7 @@ func (w Window) String() string {
 	if w == (Window{}) {
 		return "off"
 	}
-	day := enumName(window.Weekdays(), w.Day)
+	day := enumName(protocol.Weekdays(), w.Day)
 	return fmt.Sprintf("%s %02d:%02d-%02d:%02d", day, w.From/60, w.From%60, w.To/60, w.To%60)
 }
 

@@ -5,9 +5,9 @@ import (
 	"net"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/admission"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/connlimit"
+	"github.com/witnessd/witnessd/witnessd/rpc/limits"
 )
 
 // Limits on connections and calls. A peer that reaches a limit is rejected without affecting other peers.
@@ -24,10 +24,10 @@ const (
 )
 
 // listenForPeers wraps l in a listener that does the TLS handshake and identifies each peer.
-func (s *Server) listenForPeers(l net.Listener) *admission.Listener {
-	return admission.Listen(l, admission.Options{
+func (s *Server) listenForPeers(l net.Listener) *connlimit.Listener {
+	return connlimit.Listen(l, connlimit.Options{
 		Identity: s.node.Identity, Protocols: []string{identity.HTTP2}, Turned: s.node.CountRejection, Log: s.node.Log,
-		Limits: admission.Limits{
+		Limits: connlimit.Limits{
 			Shake: handshakeTimeout, Chance: handshakeEvictionDelay, ShakesOfOne: maxHandshakesPerAddress,
 			Shakes: maxHandshakes, Strangers: maxAnonymousConns,
 			OpenOf: func(who identity.Identity) int { return limitsFor(who.Kind).conns },
@@ -36,7 +36,7 @@ func (s *Server) listenForPeers(l net.Listener) *admission.Listener {
 }
 
 // dispatchConns hands each connection to the gRPC server for its kind of peer, until Stop.
-func (s *Server) dispatchConns(d *admission.Listener) error {
+func (s *Server) dispatchConns(d *connlimit.Listener) error {
 	for {
 		conn, err := d.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -52,7 +52,7 @@ func (s *Server) dispatchConns(d *admission.Listener) error {
 			time.Sleep(limits.LeaderRetryInterval)
 			continue
 		}
-		g, ok := conn.(*admission.Conn)
+		g, ok := conn.(*connlimit.Conn)
 		if !ok || !s.servers[g.Info.Peer.Kind].offerConn(g) {
 			_ = conn.Close()
 		}

@@ -21,14 +21,14 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/internal/admission"
-	"github.com/witnessd/witnessd/internal/identitytest"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/connlimit"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
-	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
+	"github.com/witnessd/witnessd/test/need"
 	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/limits"
 )
 
 // tlsServer is a server on a real socket with TLS.
@@ -146,8 +146,8 @@ func TestAbuse(t *testing.T) {
 		if _, err := all[0].Read(make([]byte, 64)); err == nil || strings.Contains(err.Error(), "timeout") {
 			t.Errorf("a stalled handshake: %v", err)
 		}
-		h.waitRejections(admission.Handshakes, 1)
-		h.waitRejections(admission.FailedHandshake, 1)
+		h.waitRejections(connlimit.Handshakes, 1)
+		h.waitRejections(connlimit.FailedHandshake, 1)
 		h.checkServing("after half-open connections", good)
 	})
 	t.Run("a certificate on many connections", func(t *testing.T) {
@@ -170,8 +170,8 @@ func TestAbuse(t *testing.T) {
 				refused++
 			}
 		}
-		if h.waitRejections(admission.Connections, 10); refused > 0 || h.rejectionCount(admission.Connections) != 10 {
-			t.Errorf("%d refused; %d evicted, want 10", refused, h.rejectionCount(admission.Connections))
+		if h.waitRejections(connlimit.Connections, 10); refused > 0 || h.rejectionCount(connlimit.Connections) != 10 {
+			t.Errorf("%d refused; %d evicted, want 10", refused, h.rejectionCount(connlimit.Connections))
 		}
 		h.checkServing("after many connections", good)
 	})
@@ -203,7 +203,7 @@ func TestAbuse(t *testing.T) {
 		if _, err = s.Recv(); status.Code(err) != codes.ResourceExhausted {
 			t.Errorf("a message of more than %d bytes: %v", limits.MessageBytes, err)
 		}
-		h.waitRejections(admission.Message, 1)
+		h.waitRejections(connlimit.Message, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
 		opened, calls := 0, int(limitsFor(identity.Host).calls)
@@ -231,7 +231,7 @@ func TestAbuse(t *testing.T) {
 		if grown := heapBytes() - before; grown > 16<<20 {
 			t.Errorf("%d MiB are held for messages that never end", grown>>20)
 		}
-		h.waitRejections(admission.Calls, 1) // more than the connection may have
+		h.waitRejections(connlimit.Calls, 1) // more than the connection may have
 		h.checkServing("after half messages", good)
 	})
 	t.Run("a replayed connection", func(t *testing.T) {
@@ -251,7 +251,7 @@ func TestAbuse(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = c.Close()
-		before := h.rejectionCount(admission.FailedHandshake)
+		before := h.rejectionCount(connlimit.FailedHandshake)
 		again, err := net.Dial("tcp", h.address)
 		if err != nil {
 			t.Fatal(err)
@@ -262,7 +262,7 @@ func TestAbuse(t *testing.T) {
 		if _, err := io.Copy(io.Discard, again); err != nil && strings.Contains(err.Error(), "timeout") {
 			t.Error("it stays open")
 		}
-		h.waitRejections(admission.FailedHandshake, before+1)
+		h.waitRejections(connlimit.FailedHandshake, before+1)
 	})
 	t.Run("ping flood", func(t *testing.T) {
 		raw, err := net.Dial("tcp", h.address)
@@ -295,7 +295,7 @@ func TestAbuse(t *testing.T) {
 				break
 			}
 		}
-		h.waitRejections(admission.Pings, 1)
+		h.waitRejections(connlimit.Pings, 1)
 		h.checkServing("after pings", good)
 	})
 	t.Run("a user with too many calls", func(t *testing.T) {
@@ -314,7 +314,7 @@ func TestAbuse(t *testing.T) {
 				last = err
 			}
 		}
-		if apierr.ReasonOf(last) != apierr.ReasonTooManyCalls || h.rejectionCount(admission.Calls) == 0 {
+		if apierr.ReasonOf(last) != apierr.ReasonTooManyCalls || h.rejectionCount(connlimit.Calls) == 0 {
 			t.Errorf("after %d calls: %v", maxCallsPerUser, last)
 		}
 		h.checkServing("after many calls", good)

@@ -15,15 +15,15 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/witnessd/witnessd/internal/teamscope"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
-	"github.com/witnessd/witnessd/witnessd/internal/cluster"
-	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/cluster"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/limits"
 )
 
 // Metadata with which a node identifies the caller of a forwarded call. It is trusted only from nodes.
@@ -126,7 +126,7 @@ func (s *Server) authorizeCall(ctx context.Context, method string) (context.Cont
 		return nil, s.node.Refuse(s.node.Deny(ctx, c, method, expiryMessage(c)), "")
 	}
 	// The node that has forwarded a call has checked its metadata.
-	if why := r.denialReason(c.Identity, c.Forwarded || teamscope.IsAccepted(ctx)); why != "" {
+	if why := r.denialReason(c.Identity, c.Forwarded || wire.IsTeamScopeAccepted(ctx)); why != "" {
 		return nil, s.node.Refuse(s.node.Deny(ctx, c, method, why), "")
 	}
 	return backend.WithCaller(ctx, c), nil
@@ -210,7 +210,7 @@ func (s *Server) authorizePair(ctx context.Context, method string, req any) erro
 	_ = s.node.Deny(ctx, c, method,
 		"no pair "+limits.Truncate(named.GetPair(), limits.IDBytes)+" with the labels of "+c.Identity.String())
 	// Report the pair as unknown, so that guessing names reveals nothing.
-	return s.node.ToStatus(arbiter.ErrUnknownPair, named.GetPair())
+	return s.node.ToStatus(leader.ErrUnknownPair, named.GetPair())
 }
 
 // clusterRequest is a request that names a cluster.

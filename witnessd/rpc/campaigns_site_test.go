@@ -8,12 +8,12 @@ import (
 
 	"google.golang.org/protobuf/encoding/prototext"
 
-	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/internal/identity"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
 )
 
 const (

@@ -4,10 +4,10 @@ import (
 	"testing"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
-	"github.com/witnessd/witnessd/witnessd/internal/planner"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/planner"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
 )
 
 // TestExplainCampaign: campaigns are refused until every node supports them, and a plan names the steps that

@@ -8,15 +8,15 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/internal/vote/votepb"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
-	"github.com/witnessd/witnessd/witnessd/internal/cluster"
-	"github.com/witnessd/witnessd/witnessd/internal/clustertest"
-	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/test/fake/corosynctest"
+	"github.com/witnessd/witnessd/witnessd/cluster"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/limits"
 )
 
 // clusterSeeds returns the calls that concern clusters.
@@ -48,7 +48,7 @@ func clusterSeeds() map[string][]proto.Message {
 
 func clusterBeat(change func(*witnessv1.ClusterReport)) *witnessv1.Heartbeat {
 	hb := beatOf(1, func(*witnessv1.PairReport) {})
-	hb.Cluster = votepb.EncodeReport(clustertest.NewNode(1).Report())
+	hb.Cluster = wire.EncodeVoteReport(corosynctest.NewNode(1).Report())
 	change(hb.GetCluster())
 	return hb
 }
@@ -65,11 +65,11 @@ func (c *quickTerm) applyClusterCommand(command cluster.Command) *pair.Refusal {
 	return c.ledger.Apply(c.ledger.AppliedIndex()+1, 1, ledger.EncodeClusterCommand(command)).(ledger.Result).Refusal
 }
 
-func snapshotCluster(r cluster.Record) arbiter.ClusterSnapshot {
-	return arbiter.ClusterSnapshot{Record: r, Watch: cluster.NewWatch(r, 1, 0), Now: quickNow}
+func snapshotCluster(r cluster.Record) leader.ClusterSnapshot {
+	return leader.ClusterSnapshot{Record: r, Watch: cluster.NewWatch(r, 1, 0), Now: quickNow}
 }
 
-func (c *quickTerm) ReadClusters(_ context.Context, nameOrID string) (all []arbiter.ClusterSnapshot, _ error) {
+func (c *quickTerm) ReadClusters(_ context.Context, nameOrID string) (all []leader.ClusterSnapshot, _ error) {
 	for _, r := range c.ledger.Clusters() {
 		if slices.Contains([]string{"", r.Name, string(r.ID)}, nameOrID) {
 			all = append(all, snapshotCluster(r))
@@ -78,13 +78,13 @@ func (c *quickTerm) ReadClusters(_ context.Context, nameOrID string) (all []arbi
 	return all, nil
 }
 
-func (c *quickTerm) ChangeCluster(_ context.Context, q arbiter.ClusterRequest) (arbiter.ClusterSnapshot, pair.Revision, error) {
+func (c *quickTerm) ChangeCluster(_ context.Context, q leader.ClusterRequest) (leader.ClusterSnapshot, pair.Revision, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r, exists := c.ledger.FindCluster(q.Cluster)
 	if !exists {
 		if _, adds := q.Request.(cluster.AddNode); !adds {
-			return arbiter.ClusterSnapshot{}, 0, cluster.RefuseUnknown(q.Cluster)
+			return leader.ClusterSnapshot{}, 0, cluster.RefuseUnknown(q.Cluster)
 		}
 		r = cluster.New(pair.ID("id-"+q.Cluster), q.Cluster, q.Labels)
 	}
@@ -100,12 +100,12 @@ func (c *quickTerm) ChangeCluster(_ context.Context, q arbiter.ClusterRequest) (
 }
 
 // answerCluster runs a report through the real rules, and returns it as the partner's.
-func (s quickSession) answerCluster(hb arbiter.Heartbeat) *arbiter.ClusterAnswer {
+func (s quickSession) answerCluster(hb leader.Heartbeat) *leader.ClusterAnswer {
 	r, ok := s.term.ledger.FindCluster("pve")
 	if !ok || r.Index(s.agent.Host) < 0 || hb.Cluster == nil || hb.Cluster.Invalid != "" {
 		return nil
 	}
-	w, a := snapshotCluster(r).Watch, &arbiter.ClusterAnswer{Name: r.Name, PartnerReport: hb.Cluster.Shown}
+	w, a := snapshotCluster(r).Watch, &leader.ClusterAnswer{Name: r.Name, PartnerReport: hb.Cluster.Shown}
 	w.HandleReport(r, cluster.Report{Report: hb.Cluster.Report, Host: s.agent.Host, Start: s.agent.Start, Receipt: quickNow})
 	w.Decide(r, quickNow)
 	a.Answer, a.Reason = w.Answer(r, s.agent.Host, "", quickNow)

@@ -13,11 +13,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/backend"
 )
 
 // fixedLeader is a group of which only the leader's name is known.
@@ -66,10 +66,10 @@ func TestErrors(t *testing.T) {
 		code   codes.Code
 		reason pair.Reason
 	}{
-		{wrapError(arbiter.ErrNotLeading), codes.Unavailable, "NOT_LEADER"},
-		{wrapError(arbiter.ErrBusy), codes.Unavailable, "BUSY"},
-		{wrapError(arbiter.ErrOutcomeUnknown), codes.Unknown, "OUTCOME_UNKNOWN"},
-		{wrapError(arbiter.ErrUnknownPair), codes.NotFound, "UNKNOWN_PAIR"},
+		{wrapError(leader.ErrNotLeading), codes.Unavailable, "NOT_LEADER"},
+		{wrapError(leader.ErrBusy), codes.Unavailable, "BUSY"},
+		{wrapError(leader.ErrOutcomeUnknown), codes.Unknown, "OUTCOME_UNKNOWN"},
+		{wrapError(leader.ErrUnknownPair), codes.NotFound, "UNKNOWN_PAIR"},
 		{wrapError(newRefusal(pair.ReasonStaleEpoch, "x")), codes.Aborted, "STALE_EPOCH"},
 		{newRefusal(pair.ReasonStaleRevision, "x"), codes.Aborted, "STALE_REVISION"},
 		{newRefusal(pair.ReasonChangeUndecided, "x"), codes.Aborted, "CHANGE_UNDECIDED"},
@@ -135,7 +135,7 @@ func TestErrorIncludesRemedy(t *testing.T) {
 	if again := newBackend("n3").ToStatus(err, "crm"); errorInfo(again).GetMetadata()["leader"] != "n2" {
 		t.Errorf("forwarded: %v", errorInfo(again))
 	}
-	if _, named := errorInfo(newBackend("").ToStatus(arbiter.ErrBusy, "")).GetMetadata()["leader"]; named {
+	if _, named := errorInfo(newBackend("").ToStatus(leader.ErrBusy, "")).GetMetadata()["leader"]; named {
 		t.Error("a leader is named although none is known")
 	}
 }
@@ -143,10 +143,10 @@ func TestErrorIncludesRemedy(t *testing.T) {
 // TestOnlyUndeliveredCallsAreRetried: anything else may have changed something.
 func TestOnlyUndeliveredCallsAreRetried(t *testing.T) {
 	for err, want := range map[error]bool{
-		newBackend("").ToStatus(arbiter.ErrNotLeading, ""):                          true,
+		newBackend("").ToStatus(leader.ErrNotLeading, ""):                           true,
 		newBackend("").Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader}, ""):     true,
-		newBackend("").ToStatus(arbiter.ErrOutcomeUnknown, ""):                      false,
-		newBackend("").ToStatus(arbiter.ErrBusy, ""):                                false,
+		newBackend("").ToStatus(leader.ErrOutcomeUnknown, ""):                       false,
+		newBackend("").ToStatus(leader.ErrBusy, ""):                                 false,
 		status.Error(codes.Unavailable, "connection reset"):                         false,
 		newBackend("").ToStatus(newRefusal(pair.ReasonStaleEpoch, "somewhere"), ""): false,
 		newBackend("").ToStatus(NodeBehind("n1 is behind", ""), ""):                 false,

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -167,15 +167,15 @@ func (c *quickTerm) findPair(nameOrID string) (pair.Record, error) {
 	if r, ok := c.ledger.Pair(pair.ID(nameOrID)); ok {
 		return r, nil
 	}
-	return pair.Record{}, arbiter.ErrUnknownPair
+	return pair.Record{}, leader.ErrUnknownPair
 }
 
-func (c *quickTerm) snapshotPair(r pair.Record) arbiter.PairSnapshot {
+func (c *quickTerm) snapshotPair(r pair.Record) leader.PairSnapshot {
 	w, ok := c.watches[r.ID]
 	if !ok {
 		w = pair.NewWatch(r, 1, quickNow)
 	}
-	return arbiter.PairSnapshot{Record: r, Watch: w, Now: quickNow}
+	return leader.PairSnapshot{Record: r, Watch: w, Now: quickNow}
 }
 
 // stepPair runs pair.Step and executes its actions. It returns the last answer and reply.
@@ -205,41 +205,41 @@ func (c *quickTerm) stepPair(r pair.Record, ev pair.Event) (answer pair.Answer, 
 	return answer, reply, after
 }
 
-func (c *quickTerm) Ask(_ context.Context, ask arbiter.AdminRequest) (arbiter.Reply, error) {
+func (c *quickTerm) Ask(_ context.Context, ask leader.AdminRequest) (leader.Reply, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r, err := c.findPair(ask.Pair)
 	if err != nil {
-		return arbiter.Reply{}, err
+		return leader.Reply{}, err
 	}
 	_, reply, after := c.stepPair(r, pair.AdminCall{Token: 1, Revision: ask.Revision, Epoch: ask.Epoch, Wish: ask.Wish})
 	if reply.Refusal != nil {
-		return arbiter.Reply{}, reply.Refusal
+		return leader.Reply{}, reply.Refusal
 	}
-	return arbiter.Reply{Live: c.snapshotPair(after), Procedure: "p"}, nil
+	return leader.Reply{Live: c.snapshotPair(after), Procedure: "p"}, nil
 }
 
-func (c *quickTerm) Create(_ context.Context, spec pair.Create) (arbiter.Reply, error) {
+func (c *quickTerm) Create(_ context.Context, spec pair.Create) (leader.Reply, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if bad := pair.CheckSpec(spec); bad != nil {
-		return arbiter.Reply{}, bad
+		return leader.Reply{}, bad
 	}
 	result := c.applyCommand(pair.ID("id-"+spec.Name), spec)
 	if result.Refusal != nil {
-		return arbiter.Reply{}, result.Refusal
+		return leader.Reply{}, result.Refusal
 	}
-	return arbiter.Reply{Live: c.snapshotPair(result.Record), Created: true}, nil
+	return leader.Reply{Live: c.snapshotPair(result.Record), Created: true}, nil
 }
 
-func (c *quickTerm) Look(_ context.Context, nameOrID string) ([]arbiter.PairSnapshot, error) {
+func (c *quickTerm) Look(_ context.Context, nameOrID string) ([]leader.PairSnapshot, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if nameOrID != "" {
 		r, err := c.findPair(nameOrID)
-		return []arbiter.PairSnapshot{c.snapshotPair(r)}, err
+		return []leader.PairSnapshot{c.snapshotPair(r)}, err
 	}
-	var all []arbiter.PairSnapshot
+	var all []leader.PairSnapshot
 	for _, r := range c.ledger.Pairs() {
 		all = append(all, c.snapshotPair(r))
 	}
@@ -251,22 +251,22 @@ func (*quickTerm) Present(context.Context) (map[pair.HostID]bool, error) {
 }
 
 // Join admits every agent.
-func (c *quickTerm) Join(agent arbiter.Agent, out arbiter.Sender) arbiter.Session {
+func (c *quickTerm) Join(agent leader.Agent, out leader.Sender) leader.Session {
 	return quickSession{c, agent, out}
 }
 
 type quickSession struct {
 	term  *quickTerm
-	agent arbiter.Agent
-	out   arbiter.Sender
+	agent leader.Agent
+	out   leader.Sender
 }
 
 func (quickSession) Leave() {}
 
-func (s quickSession) Heartbeat(hb arbiter.Heartbeat) bool {
+func (s quickSession) Heartbeat(hb leader.Heartbeat) bool {
 	s.term.mu.Lock()
 	defer s.term.mu.Unlock()
-	a := arbiter.Answer{Sequence: hb.Sequence, Term: 1}
+	a := leader.Answer{Sequence: hb.Sequence, Term: 1}
 	for _, sent := range hb.Reports {
 		r, err := s.term.findPair(string(sent.Pair))
 		if _, member := r.Host(s.agent.Host); err != nil || !member {
@@ -278,7 +278,7 @@ func (s quickSession) Heartbeat(hb arbiter.Heartbeat) bool {
 		report.Sequence, report.TermHeard = hb.Sequence, hb.TermHeard
 		_, _, r = s.term.stepPair(r, &pair.ReportReceived{Report: report, Receipt: quickNow})
 		answer, _, r := s.term.stepPair(r, pair.Confirmed{Host: s.agent.Host, Receipt: quickNow, AskLease: report.AskLease})
-		a.Pairs = append(a.Pairs, arbiter.PairAnswer{Record: &r, Lease: answer.Lease, Refused: answer.Refused, Mute: answer.Mute})
+		a.Pairs = append(a.Pairs, leader.PairAnswer{Record: &r, Lease: answer.Lease, Refused: answer.Refused, Mute: answer.Mute})
 	}
 	a.Cluster = s.answerCluster(hb)
 	s.out.Answer(a)

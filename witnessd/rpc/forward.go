@@ -16,11 +16,11 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
-	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/limits"
 )
 
 // This file forwards calls to the leader. It matches services by name, so a new method needs no change here.
@@ -164,13 +164,13 @@ func (s *Server) runOnLeader(
 		}
 		err := s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader, Detail: "node " + s.node.NodeID + " has no leader",
 			Do: "try again; if this persists, see witnessctl status"}, "")
-		switch leader := s.node.Group.Leader(); {
+		switch leaderID := s.node.Group.Leader(); {
 		case term != nil:
 			err = local()
 		case isForwarded(ctx):
-			return s.node.ToStatus(arbiter.ErrNotLeading, "")
-		case leader != "" && leader != s.node.NodeID:
-			err = s.callLeader(ctx, leader, method, remote)
+			return s.node.ToStatus(leader.ErrNotLeading, "")
+		case leaderID != "" && leaderID != s.node.NodeID:
+			err = s.callLeader(ctx, leaderID, method, remote)
 		}
 		if err == nil || !apierr.NeverReachedLeader(err) || isForwarded(ctx) {
 			return err
@@ -191,12 +191,12 @@ func (s *Server) runOnLeader(
 // callLeader makes a call on the leader. A transport error becomes NO_LEADER if a retry is safe, and OUTCOME_UNKNOWN
 // otherwise.
 func (s *Server) callLeader(
-	ctx context.Context, leader, method string, remote func(context.Context, *grpc.ClientConn) error,
+	ctx context.Context, leaderID, method string, remote func(context.Context, *grpc.ClientConn) error,
 ) error {
-	conn, err := s.node.Peers.WaitReady(ctx, leader)
+	conn, err := s.node.Peers.WaitReady(ctx, leaderID)
 	if err != nil {
 		return s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader,
-			Detail: "the leader " + leader + " cannot be reached from node " + s.node.NodeID, Do: "try another node"}, "")
+			Detail: "the leader " + leaderID + " cannot be reached from node " + s.node.NodeID, Do: "try another node"}, "")
 	}
 	forwarded := append(callerMetadata(backend.CallerOf(ctx)), forwardedByKey, s.node.NodeID)
 	err = remote(metadata.AppendToOutgoingContext(ctx, forwarded...), conn)
@@ -205,9 +205,9 @@ func (s *Server) callLeader(
 		return err
 	case isReadOnly(method):
 		return s.node.Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader,
-			Detail: "the leader " + leader + " was lost", Do: "try again"}, "")
+			Detail: "the leader " + leaderID + " was lost", Do: "try again"}, "")
 	default:
-		return s.node.ToStatus(arbiter.ErrOutcomeUnknown, "")
+		return s.node.ToStatus(leader.ErrOutcomeUnknown, "")
 	}
 }
 

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/internal/admission"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
-	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/connlimit"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/limits"
 )
 
 // peerLimits are the resource limits for one kind of peer. gRPC reads a whole message before the call is
@@ -59,7 +59,7 @@ func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 	}
 	ping.MaxConnectionAge, ping.MaxConnectionAgeGrace = a.age, limits.LeaderWaitTimeout
 	p := &peerServer{conns: make(chan net.Conn), closing: make(chan struct{})}
-	options := []grpc.ServerOption{grpc.Creds(admission.ServerCredentials()), grpc.MaxRecvMsgSize(a.message),
+	options := []grpc.ServerOption{grpc.Creds(connlimit.ServerCredentials()), grpc.MaxRecvMsgSize(a.message),
 		grpc.MaxConcurrentStreams(a.calls), grpc.KeepaliveParams(ping)}
 	if kind == identity.Host {
 		// Reading pauses while a host exceeds its quota. gRPC's dynamic window would buffer up to 16 MiB per
@@ -84,7 +84,7 @@ type oversizeCounter struct{ count func(why string) }
 func (t oversizeCounter) HandleRPC(_ context.Context, s stats.RPCStats) {
 	if end, ok := s.(*stats.End); ok && status.Code(end.Error) == codes.ResourceExhausted &&
 		apierr.ReasonOf(end.Error) == "" {
-		t.count(admission.Message)
+		t.count(connlimit.Message)
 	}
 }
 
@@ -95,7 +95,7 @@ func (oversizeCounter) TagConn(ctx context.Context, _ *stats.ConnTagInfo) contex
 func (oversizeCounter) HandleConn(context.Context, stats.ConnStats) {}
 
 // offerConn passes a connection to the server. It returns false if the server is closed.
-func (p *peerServer) offerConn(g *admission.Conn) bool {
+func (p *peerServer) offerConn(g *connlimit.Conn) bool {
 	select {
 	case p.conns <- g:
 		return true

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
 )
 
 func TestDiscardNeedsEveryNode(t *testing.T) {

@@ -6,16 +6,16 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/pair"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/admin"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/admin"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/backend"
 )
 
 // This file is the interface between the server and the node that runs it.
 
 type (
-	// Term is the Raft term that this node leads, implemented by *arbiter.Term.
+	// Term is the Raft term that this node leads, implemented by *leader.Term.
 	Term = backend.Term
 	// Group is the witness's Raft group: its nodes and their replicated log.
 	Group = backend.Group

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/convert"
 )
 
 // overtaken is a term that changes a pair between a read and the request based on it.
@@ -23,7 +23,7 @@ type overtaken struct {
 
 func (o *overtaken) currentTerm() (Term, <-chan struct{}) { return o, o.done }
 
-func (o *overtaken) Look(ctx context.Context, nameOrID string) ([]arbiter.PairSnapshot, error) {
+func (o *overtaken) Look(ctx context.Context, nameOrID string) ([]leader.PairSnapshot, error) {
 	all, err := o.quickTerm.Look(ctx, nameOrID)
 	if f := o.between; f != nil {
 		o.between = nil

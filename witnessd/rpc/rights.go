@@ -7,9 +7,9 @@ import (
 	"google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 
-	"github.com/witnessd/witnessd/internal/teamscope"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 // right defines who may call a method and how a user's labels restrict it. The zero value denies everyone.
@@ -79,7 +79,7 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_ExplainPromotion_FullMethodName: viewerRight(scopePair),
 		witnessv1.AdminService_ExplainConfigure_FullMethodName: viewerRight(scopePair),
 
-		// A campaign needs access to everything that it touches; see fleet.Access.
+		// A campaign needs access to everything that it touches; see admission.Access.
 		witnessv1.AdminService_ExplainCampaign_FullMethodName: withOptIn(viewerRight(scopeAnswer)),
 		witnessv1.AdminService_ListCampaigns_FullMethodName:   withOptIn(viewerRight(scopeAnswer)),
 		witnessv1.AdminService_WatchCampaign_FullMethodName:   withOptIn(viewerRight(scopeAnswer)),
@@ -106,7 +106,7 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_DecideUpgrade_FullMethodName:  adminRight(scopePair),
 		// It can roll an upgrade back.
 		witnessv1.AdminService_CancelOperation_FullMethodName: adminRight(scopePair),
-		// A user with labels cannot add a host with these; see fleet.Access.
+		// A user with labels cannot add a host with these; see admission.Access.
 		witnessv1.AdminService_SetReplica_FullMethodName:    withOptIn(adminRight(scopePair)),
 		witnessv1.AdminService_ReplaceMirror_FullMethodName: withOptIn(adminRight(scopePair)),
 		witnessv1.AdminService_RemovePair_FullMethodName:    adminRight(scopePair),
@@ -168,7 +168,7 @@ func (r right) denialReason(who identity.Identity, optedIn bool) string {
 	case r.kind == identity.User && r.scope == scopeWitness && len(who.Labels) > 0:
 		return "the call affects the whole witness, but " + who.String() + " is limited to pairs by label"
 	case r.optIn && !optedIn && len(who.Labels) > 0:
-		return who.String() + " is limited to pairs by label, so the call needs the metadata " + teamscope.Header
+		return who.String() + " is limited to pairs by label, so the call needs the metadata " + wire.TeamScopeHeader
 	}
 	return ""
 }

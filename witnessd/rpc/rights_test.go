@@ -13,13 +13,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/witnessd/witnessd/internal/teamscope"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/backend"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/rights.txt")
@@ -103,7 +103,7 @@ func TestRights(t *testing.T) {
 	}
 	for _, m := range slices.Sorted(maps.Keys(servedMethods(t))) {
 		if writeRow(m[1:], table[m], false); table[m].optIn {
-			writeRow(m[1:]+" with "+teamscope.Header, table[m], true)
+			writeRow(m[1:]+" with "+wire.TeamScopeHeader, table[m], true)
 		}
 	}
 	got := strings.ReplaceAll(b.String(), " \n", "\n")
@@ -131,14 +131,14 @@ func TestRights(t *testing.T) {
 // recordingTerm is a term that records its requests.
 type recordingTerm struct {
 	*quickTerm
-	request arbiter.AdminRequest
+	request leader.AdminRequest
 }
 
 func (l *recordingTerm) currentTerm() (Term, <-chan struct{}) { return l, l.done }
 
-func (l *recordingTerm) Ask(_ context.Context, a arbiter.AdminRequest) (arbiter.Reply, error) {
+func (l *recordingTerm) Ask(_ context.Context, a leader.AdminRequest) (leader.Reply, error) {
 	l.request = a
-	return arbiter.Reply{}, arbiter.ErrBusy
+	return leader.Reply{}, leader.ErrBusy
 }
 
 // TestLabelsReachArbiter: the arbiter receives the caller's labels, because a request can affect other pairs.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/samples"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/internal/console/samples"
+	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -15,10 +15,10 @@ import (
 // fleetTerm is a term with a fixed list of pairs.
 type fleetTerm struct {
 	*quickTerm
-	pairs []arbiter.PairSnapshot
+	pairs []leader.PairSnapshot
 }
 
-func (f *fleetTerm) Look(context.Context, string) ([]arbiter.PairSnapshot, error) {
+func (f *fleetTerm) Look(context.Context, string) ([]leader.PairSnapshot, error) {
 	return slices.Clone(f.pairs), nil // the arbiter copies them too
 }
 

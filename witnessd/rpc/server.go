@@ -16,13 +16,13 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/witnessd/witnessd/internal/identity"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/ledger"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/admin"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/agents"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/admin"
+	"github.com/witnessd/witnessd/witnessd/rpc/agents"
+	"github.com/witnessd/witnessd/witnessd/rpc/backend"
+	"github.com/witnessd/witnessd/witnessd/rpc/limits"
 )
 
 // Options configure a Server. Identity, Place, Authority, RejectionReasons and Log are optional.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/identitytest"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/test/fake/identitytest"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
 )
 
 // These trailers repeat a refusal's ErrorInfo for clients without the google.rpc schemas. The node that the client has

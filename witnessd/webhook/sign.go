@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/configfile"
 )
 
 // secretPrefix marks a base64-encoded key, as in the specification.
@@ -23,12 +23,12 @@ const minKey = 24
 // ReadKeys reads the signing keys: "whsec_" followed by base64, or else the raw file without its trailing
 // newline. With several whsec_ keys, one per line, each signs, so that a receiver can rotate keys.
 func ReadKeys(file string) ([][]byte, error) {
-	raw, err := textfile.ReadRaw(file)
+	raw, err := configfile.ReadRaw(file)
 	if err != nil {
 		return nil, fmt.Errorf("read secret_file: %w", err)
 	}
 	// A random binary key can start like a byte-order mark, but then does not decode to ASCII.
-	if text := textfile.Decode(raw); !bytes.ContainsFunc(text, func(r rune) bool { return r > unicode.MaxASCII }) {
+	if text := configfile.Decode(raw); !bytes.ContainsFunc(text, func(r rune) bool { return r > unicode.MaxASCII }) {
 		raw = text
 	}
 	var keys [][]byte

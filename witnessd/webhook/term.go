@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 

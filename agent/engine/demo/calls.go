@@ -10,7 +10,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // ensureRunning returns a running demodb, and starts one if necessary. It first rejects data that belongs to a

@@ -17,7 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
-	"github.com/witnessd/witnessd/agent/engine/internal/turn"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // Engine drives one demodb.
@@ -26,7 +26,7 @@ type Engine struct {
 	log     *slog.Logger
 	program string
 	watcher *watcher
-	turn    *turn.Turn
+	turn    *supervisor.OpLock
 
 	mu     sync.Mutex // never held while blocking, because Fence needs it
 	proc   *serverRun // the latest process, which may have exited, or nil
@@ -51,7 +51,7 @@ func New(cfg Config, logger *slog.Logger) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Engine{cfg: cfg, log: logger, program: program, watcher: w, turn: turn.New()}
+	e := &Engine{cfg: cfg, log: logger, program: program, watcher: w, turn: supervisor.NewOpLock()}
 	p, err := e.findProcess()
 	if err == nil && p != nil {
 		e.log.Info("adopted a running demodb", "pid", p.PID, "dir", cfg.DataDir)

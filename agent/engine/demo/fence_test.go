@@ -12,7 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
-	"github.com/witnessd/witnessd/test/standstill"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // After Fence returns, no commit is acknowledged, although several clients commit continuously. Responses that
@@ -73,7 +73,7 @@ func waitFor(t *testing.T, ok func() bool) {
 // For a frozen process, Observe fails in time and Fence still kills it.
 func TestFrozenProcess(t *testing.T) {
 	h := newPrimary(t)
-	standstill.Stop(t, h.runningPID())
+	testenv.Freeze(t, h.runningPID())
 	ctx := shorter(h.ctx(), t, 100*time.Millisecond)
 	if s, err := h.Observe(ctx); err == nil || ctx.Err() == nil {
 		t.Errorf("observed a frozen process: %+v", s)

@@ -19,8 +19,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // program is the demodb that TestMain built.
@@ -55,7 +55,7 @@ type host struct {
 func newHost(t *testing.T) *host {
 	t.Helper()
 	cfg := Default()
-	cfg.Program, cfg.DataDir, cfg.Listen = program, t.TempDir(), ports.For(t)
+	cfg.Program, cfg.DataDir, cfg.Listen = program, t.TempDir(), testenv.AddressFor(t)
 	h := &host{t: t, cfg: cfg}
 	h.openEngine()
 	t.Cleanup(h.cleanUp)

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // TestStoppedApplier: a backup, a limit, a lock or a missing plugin costs neither the receiver nor a clone. Any other
@@ -61,7 +61,7 @@ func TestStoppedApplier(t *testing.T) {
 	a.mustExec("install soname 'ha_archive'", "set sql_mode = 'NO_ENGINE_SUBSTITUTION'",
 		"create table shop.old (n int) engine = archive")
 	awaitStopped()
-	b.mustAskOperator(a, repair.ErrBlocked, "lacks the plugin archive")
+	b.mustAskOperator(a, supervisor.ErrRepairBlocked, "lacks the plugin archive")
 	b.mustExec("set sql_log_bin = 0", "install soname 'ha_archive'")
 	resume("a missing plugin")
 

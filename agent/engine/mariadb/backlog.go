@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 const (

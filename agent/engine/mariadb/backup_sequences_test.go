@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
 )
 
 // TestCloneHasSequences draws once from one sequence after the other while the backup blocks commits.

@@ -21,16 +21,15 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/priority"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/backup"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/proc"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 // mariadb-backup must run on the primary's host, but the backup is needed on the mirror's. The two engines
@@ -145,7 +144,7 @@ func (f *rejoin) extractBackup(ctx context.Context, conn io.Reader, size int64, 
 	if err != nil {
 		return err
 	}
-	if err := priority.Start(cmd); err != nil {
+	if err := proc.StartAtNormalPriority(cmd); err != nil {
 		return err
 	}
 	var meter engine.Meter
@@ -202,9 +201,9 @@ func connectReceiver(ctx context.Context, wanted backup.Request) (*tls.Conn, err
 }
 
 func dialReceiver(ctx context.Context, wanted backup.Request) (*tls.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, receiverConnectTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, receiverConnectTimeout))
 	defer cancel()
-	plain, err := dial.Context(ctx, "tcp", wanted.Address)
+	plain, err := socket.Dial(ctx, "tcp", wanted.Address)
 	if err != nil {
 		return nil, err
 	}
@@ -231,7 +230,7 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 	l, _ := e.inst.ReadLayout(ctx) // mariadb-backup reports unreadable option files.
 	size, parts := l.Measure(wanted.Linked)
 	text, err := json.Marshal(backup.Header{
-		Secret: wanted.Secret, Size: size + copies.Headroom(size), MinSize: size, Parts: parts,
+		Secret: wanted.Secret, Size: size + datadir.Headroom(size), MinSize: size, Parts: parts,
 		Sequences: wanted.Sequences,
 	})
 	if err != nil {
@@ -265,7 +264,7 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 	if err != nil {
 		return err
 	}
-	if err := priority.Start(cmd); err != nil {
+	if err := proc.StartAtNormalPriority(cmd); err != nil {
 		return err
 	}
 	sent := backup.Send(ctx, watchedWriter{conn, t}, out, wanted.Rate)

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/backup"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
 )
 
 // TestCloneWithKiller checks that a clone outlasts a job that kills its request, before and after the stream has begun,

@@ -16,14 +16,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Point-in-time recovery needs every binlog file since a backup, so the agent deletes none that the server alone would
@@ -144,7 +143,7 @@ func (e *Engine) inheritExpiry(expiry time.Duration) (changed bool, err error) {
 // keptBinlogPrefixes returns how the path of a directory with kept files may begin, the preferred place first. The
 // server lists a directory within its data directory as a database, but links cannot leave a mount point.
 func (e *Engine) keptBinlogPrefixes(base string) []string {
-	if fsutil.IsWithin(e.cfg.DataDir, base) {
+	if filesys.IsWithin(e.cfg.DataDir, base) {
 		return []string{e.cfg.DataDir + ".binlog" + keptInfix, base + keptInfix}
 	}
 	return []string{base + keptInfix}
@@ -161,8 +160,8 @@ func (e *Engine) keepBinlog(ctx context.Context, base string, keep keepFunc) err
 		if errFiles != nil || len(files) == 0 {
 			return errFiles
 		}
-		dir := prefix + copies.Timestamp()
-		for fsutil.Exists(dir) {
+		dir := prefix + datadir.Timestamp()
+		for filesys.Exists(dir) {
 			dir += "x"
 		}
 		if err = e.keepFiles(files, dir, keep); err == nil {
@@ -225,13 +224,13 @@ func (e *Engine) keepFiles(files []string, dir string, keep keepFunc) error {
 				return err
 			}
 		}
-		return safefile.SyncDir(dir)
+		return filesys.SyncDir(dir)
 	})
 	if err != nil {
 		_ = unix.Rmdir(dir) // Files that are there already stay until they expire.
 		return err
 	}
-	return safefile.SyncDir(filepath.Dir(dir))
+	return filesys.SyncDir(filepath.Dir(dir))
 }
 
 // deleteExpiredKeptFiles deletes the kept files that the server would have deleted by now, and emptied directories.
@@ -242,7 +241,7 @@ func (e *Engine) deleteExpiredKeptFiles(ctx context.Context, s *sqlconn.Session)
 		return err
 	}
 	for _, prefix := range e.keptBinlogPrefixes(base) {
-		dirs, _ := filepath.Glob(fsutil.GlobEscape(prefix) + "*") // The pattern is valid.
+		dirs, _ := filepath.Glob(filesys.GlobEscape(prefix) + "*") // The pattern is valid.
 		for _, dir := range dirs {
 			files, _ := binlog.Files(filepath.Join(dir, filepath.Base(base))) // So is this one.
 			if len(files) == 0 {

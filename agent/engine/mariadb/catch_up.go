@@ -11,16 +11,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // With mirror_sync disk, the server syncs the relay log after each event; it cannot sync once for a transaction. That
@@ -123,7 +122,7 @@ func (e *Engine) beginCatchUpIfBehind(ctx context.Context, r *process.Run, at sq
 // queryCommitsAlone returns a primary's position, and whether it commits without waiting. A read-only server does not:
 // it may be the restarted primary of an armed pair, whose commits will wait from the first one on.
 func queryCommitsAlone(ctx context.Context, primary *sqlconn.Session) (end binlog.Position, alone bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, instance.PartnerTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, instance.PartnerTimeout))
 	defer cancel()
 	// A promotion makes commits wait before it allows writes, so the order of the two queries matters.
 	role, err := primary.QueryRow(ctx, "select "+sqlconn.ReadOnlyColumn)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // TestChangedKeyNotCloned: a key that cannot decrypt the redo log is named. With the right key, damage is cloned.
@@ -28,7 +28,7 @@ func TestChangedKeyNotCloned(t *testing.T) {
 	b.crash()
 	writeKey(&b.cfg, "2")
 	b.restartAgent()
-	b.mustAskOperator(a, repair.ErrBlocked, "the content of file_key_management_filename changed")
+	b.mustAskOperator(a, supervisor.ErrRepairBlocked, "the content of file_key_management_filename changed")
 
 	writeKey(&b.cfg, "1")
 	if b.mustRepair(a) {
@@ -50,7 +50,7 @@ func TestBadOptionNamedOnce(t *testing.T) {
 	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	b.addOption("no_such_option = 1")
 	_, err := b.repair(a, a.asPeer())
-	if !errors.Is(err, repair.ErrBlocked) || strings.Count(err.Error(), "no_such_option") != 1 {
+	if !errors.Is(err, supervisor.ErrRepairBlocked) || strings.Count(err.Error(), "no_such_option") != 1 {
 		t.Errorf("got %v", err)
 	}
 }

@@ -17,14 +17,12 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/saved"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/priority"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
 // clone copies the primary into a sibling of the data directory, which stays untouched until the copy is complete.
@@ -45,7 +43,7 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 		return err
 	}
 	began := clock.Now()
-	err = f.cloneHistory().Replace(ctx, why, copies.Source{
+	err = f.cloneHistory().Replace(ctx, why, datadir.Source{
 		Remove:       f.layout.Remove,
 		Reserve:      f.reserveSpace,
 		Stop:         f.stopForClone,
@@ -81,7 +79,7 @@ func (f *rejoin) cloneOnRequest(ctx context.Context) error {
 		defer cancel()
 		own, _ = f.adminConn.SystemID(quick) // The server may be stopped or hang.
 	}
-	if own = cmp.Or(own, f.inst.InitialSystemID()); own == "" && fsutil.Exists(f.inst.Path("PG_VERSION")) {
+	if own = cmp.Or(own, f.inst.InitialSystemID()); own == "" && filesys.Exists(f.inst.Path("PG_VERSION")) {
 		own = "a PostgreSQL database"
 	}
 	if own != "" && own != f.up.systemID {
@@ -139,7 +137,7 @@ func (f *rejoin) checkClone(ctx context.Context, why string) (err error) {
 	if f.layout, err = f.inst.ReadLayout(ctx); err != nil {
 		return err
 	}
-	if err = f.inst.CheckCloneTarget(f.layout); errors.Is(err, layout.ErrMountMoves) {
+	if err = f.inst.CheckCloneTarget(f.layout); errors.Is(err, instance.ErrMountMoves) {
 		f.log.WarnContext(ctx, "a disk must be mounted again after the clone", slog.Any("error", err))
 		err = nil
 	}
@@ -152,13 +150,13 @@ func (f *rejoin) checkClone(ctx context.Context, why string) (err error) {
 	return nil
 }
 
-func (e *Engine) siblingDirs() copies.Place {
-	return copies.Place{Dir: e.cfg.DataDir, User: e.user}
+func (e *Engine) siblingDirs() datadir.Place {
+	return datadir.Place{Dir: e.cfg.DataDir, User: e.user}
 }
 
 // cloneHistory returns the record of clone attempts from this primary.
-func (f *rejoin) cloneHistory() copies.Clones {
-	return copies.Clones{Place: f.siblingDirs(), Primary: f.peer.Host, Log: f.log, IsRepair: f.isRepair}
+func (f *rejoin) cloneHistory() datadir.Clones {
+	return datadir.Clones{Place: f.siblingDirs(), Primary: f.peer.Host, Log: f.log, IsRepair: f.isRepair}
 }
 
 // prepareBackup makes a backup consistent and records the position from which it will replicate.
@@ -171,7 +169,7 @@ func (f *rejoin) prepareBackup(ctx context.Context, dir string) error {
 	defer instance.KillWithAgent(cmd)()
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
-	if err := priority.Run(cmd); err != nil {
+	if err := proc.RunAtNormalPriority(cmd); err != nil {
 		return fmt.Errorf("prepare the backup: %w: %s", err, instance.LastLines(output.String()))
 	}
 	begin, err := f.backupPosition(ctx, dir)
@@ -229,7 +227,7 @@ func (f *rejoin) backupPosition(ctx context.Context, dir string) (string, error)
 func (e *Engine) checkStopped() error {
 	servers, err := instance.FindServers(e.cfg.DataDir)
 	if len(servers) > 0 {
-		return copies.StartedError(servers[0].PID)
+		return datadir.StartedError(servers[0].PID)
 	}
 	return err
 }
@@ -241,8 +239,8 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 	}
 	logs, aside := f.layout.ExternalLogs(), cmp.Or(f.aside, f.siblingDirs().AsideName())
 	if data, _ := f.inst.DataState(); data == engine.DataEmpty || data == engine.DataIncomplete {
-		if empty, err := fsutil.EmptyDir(f.cfg.DataDir); err != nil || !empty {
-			if err := copies.Rename(f.cfg.DataDir, aside); err != nil {
+		if empty, err := filesys.EmptyDir(f.cfg.DataDir); err != nil || !empty {
+			if err := datadir.Rename(f.cfg.DataDir, aside); err != nil {
 				return err
 			}
 			_ = os.RemoveAll(aside) // The clone has the same files. A warning names what is left.
@@ -291,7 +289,7 @@ func (f *rejoin) moveDataDir(ctx context.Context, estimate summary) (s summary, 
 	defer f.notices.Expire()
 	var exported bool
 	summarized, err := f.savedStore().Move(f.peer, f.cfg.DataDir, estimate.Directory, f.toReport(estimate).divergence(),
-		func() saved.Description {
+		func() datadir.SavedDescription {
 			s, exported = f.exportReplaced(ctx, estimate.Directory)
 			report := f.toReport(s)
 			if exported && s.contains(f.tail) {
@@ -320,28 +318,28 @@ func (e *Engine) installExternal(ctx context.Context, obsolete []string) error {
 // Once the directory has moved, a crash or a failed export would leave them undescribed (rule R28).
 func (f *rejoin) exportExternalLogs(ctx context.Context, u unique, s summary) (string, error) {
 	was := f.withLogPaths(f.cfg.DataDir)
-	isExternal := func(log string) bool { return log != "" && !fsutil.IsWithin(f.cfg.DataDir, log) }
+	isExternal := func(log string) bool { return log != "" && !filesys.IsWithin(f.cfg.DataDir, log) }
 	if !s.onlyCopy() || !isExternal(was.Binlog) && !isExternal(was.Relay) {
 		return "", nil
 	}
 	// The originals stay for now, so the draft does too. The export is temporary, and needs no summary.
-	s, err := f.extract(ctx, u, s, func(summary) saved.Description {
-		return saved.Description{Report: f.saved.divergence()}
+	s, err := f.extract(ctx, u, s, func(summary) datadir.SavedDescription {
+		return datadir.SavedDescription{Report: f.saved.divergence()}
 	})
 	return s.Directory, err
 }
 
 // finishSwap completes a swap that a crash interrupted after the old data directory was moved away.
 func (e *Engine) finishSwap(ctx context.Context) error {
-	empty, err := fsutil.EmptyDir(e.cfg.DataDir)
-	if err != nil || !empty || !fsutil.Exists(e.cfg.DataDir+instance.ClonedSuffix) {
+	empty, err := filesys.EmptyDir(e.cfg.DataDir)
+	if err != nil || !empty || !filesys.Exists(e.cfg.DataDir+instance.ClonedSuffix) {
 		return err
 	}
 	e.log.InfoContext(ctx, "completing an interrupted swap of the data directory")
 	if err := e.installExternal(ctx, nil); err != nil {
 		return err
 	}
-	return copies.Rename(e.cfg.DataDir+instance.ClonedSuffix, e.cfg.DataDir)
+	return datadir.Rename(e.cfg.DataDir+instance.ClonedSuffix, e.cfg.DataDir)
 }
 
 // setClonePosition sets a clone's replication position. It resets the logs first, because logs outside the data

@@ -13,13 +13,13 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/backup"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // A clone's dry run has two uses. Every host runs it for both roles in the background, because the next failover
@@ -47,11 +47,11 @@ func (e *Engine) cloneWarnings(ctx context.Context, s *sqlconn.Session) []engine
 	if err := cmp.Or(err, l.CheckHiddenDirs()); err != nil {
 		n.clone = append(n.clone, newCloneWarning(warning.CloneSourceUnusable, "no host could be cloned from this one", err))
 	}
-	if err := e.inst.CheckCloneTarget(l); errors.Is(err, layout.ErrMountMoves) {
+	if err := e.inst.CheckCloneTarget(l); errors.Is(err, instance.ErrMountMoves) {
 		n.clone = append(n.clone, newCloneWarning(warning.CloneTargetUnusable, "this host's layout would change", err))
 	} else if err != nil {
 		n.clone = append(n.clone, newCloneWarning(warning.CloneTargetUnusable, "this host could not be recloned", err))
-	} else if lacks, err := fsutil.FindShortage(l.SpaceNeeds(l.Measure(l.LinkedDatabases())), false); err != nil {
+	} else if lacks, err := filesys.FindShortage(l.SpaceNeeds(l.Measure(l.LinkedDatabases())), false); err != nil {
 		n.clone = append(n.clone, checkFailed(warning.CheckFailed, "the space for a clone", err))
 	} else if lacks != nil { // Without figures, which would change the text in every round.
 		n.clone = append(n.clone, warning.CloneTargetUnusable.With(

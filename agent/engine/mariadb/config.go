@@ -1,6 +1,6 @@
 package mariadb
 
-import "github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+import "github.com/witnessd/witnessd/agent/engine/mariadb/conf"
 
 type (
 	// Config is the mariadb section of the agent's configuration. deploy/config/witness-agent-mariadb.yaml explains

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/enginetest"
+	"github.com/witnessd/witnessd/test/enginetest"
 	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 

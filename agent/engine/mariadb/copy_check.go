@@ -11,17 +11,16 @@ import (
 	"sync"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/catalog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/catalog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // Whenever a standby starts to replicate, it is checked: it must accept a new session, its tables must open, and its
@@ -202,7 +201,7 @@ func (e *Engine) runCheck(ctx context.Context, subject checkSubject) {
 		case errOwn != nil:
 			status.delay = errOwn
 		case oldPartner && len(unreadable) > 0: // They may be as unreadable on the primary.
-			status.delay, pause = errors.New(textlist.JoinFew(unreadable)), max(pause, oldPartnerInterval)
+			status.delay, pause = errors.New(engine.JoinFew(unreadable)), max(pause, oldPartnerInterval)
 		case oldPartner:
 			status, pause = checkStatus{deferred: true, delay: e.closeIncident(ctx)}, oldPartnerInterval
 		case errPrimary != nil:
@@ -269,7 +268,7 @@ func describeDifferences(texts []string) *copyFault {
 	if len(texts) == 0 {
 		return nil
 	}
-	return &copyFault{error: fmt.Errorf("on this host, %s", textlist.JoinFew(texts)), needsClone: true, inCatalog: true}
+	return &copyFault{error: fmt.Errorf("on this host, %s", engine.JoinFew(texts)), needsClone: true, inCatalog: true}
 }
 
 // recordChecked ends a check that has passed.
@@ -302,7 +301,7 @@ func (e *Engine) closeIncident(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	clones := copies.Clones{Place: e.siblingDirs(), Primary: e.currentPeer().Host, Log: e.log}
+	clones := datadir.Clones{Place: e.siblingDirs(), Primary: e.currentPeer().Host, Log: e.log}
 	wasCloned := clones.IsInstalled()
 	clones.Forget()
 	if !wasCloned {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // createVariedSchema creates what two healthy hosts are most likely to show differently.
@@ -161,7 +161,7 @@ func TestOtherKey(t *testing.T) {
 		"insert into shop.t values (1, 'last')")
 	awaitSameRows(t, a, b)
 	a.mustRelease()
-	for digit, want := range []error{repair.ErrBlocked, nil} {
+	for digit, want := range []error{supervisor.ErrRepairBlocked, nil} {
 		check(t, b.Stop(timeoutContext(t, eventTimeout)))
 		a.mustExec("update shop.card set n = n + 1") // The applier meets the table before the check has ended.
 		if writeKey(&b.cfg, fmt.Sprint(digit)); want != nil {

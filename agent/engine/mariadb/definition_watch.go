@@ -9,13 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/catalog"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/catalog"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // DDL with the binlog off leaves no GTID. So once a standby has passed its check, each object that changes or is
@@ -84,7 +83,7 @@ func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) []engine.
 		remedy = "if the primary's table is needed, run witnessctl pair reclone for this host"
 	}
 	return []engine.Warning{
-		warning.DefinitionsDiffer.If(lacksTable).With("on this host, "+textlist.JoinFew(differences), remedy),
+		warning.DefinitionsDiffer.If(lacksTable).With("on this host, "+engine.JoinFew(differences), remedy),
 	}
 }
 

@@ -13,13 +13,13 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // A rejoin removes data in three ways: it truncates a former primary's binlog, resets a standby's logs, or clones.
@@ -143,8 +143,8 @@ func (f *rejoin) findReceived(was instance.Meta, server serverState, except binl
 }
 
 // decide returns what may happen to the transactions, or engine.ErrKeepsCommits.
-func (f *rejoin) decide(ctx context.Context, u unique, server serverState, waiting bool) (discard.Verdict, error) {
-	evidence := discard.Evidence{
+func (f *rejoin) decide(ctx context.Context, u unique, server serverState, waiting bool) (datadir.Verdict, error) {
+	evidence := datadir.Evidence{
 		Requested: f.reclone, NoUniqueCommits: u.incomplete == nil && u.clients().Commits == 0, Unacknowledged: waiting,
 		Replicated: f.isReplicated(u, f.inst.ReadMeta()),
 	}
@@ -152,7 +152,7 @@ func (f *rejoin) decide(ctx context.Context, u unique, server serverState, waiti
 		own := server.tables.With(server.received).With(u.logged.Before)
 		own = own.Merge(historyOf(u.logged)).Merge(historyOf(u.received))
 		if err := f.queryPrimary(ctx); err != nil {
-			return discard.SaveAndWarn, err
+			return datadir.SaveAndWarn, err
 		}
 		evidence.Own, evidence.Primary = own.Lineage(false), f.up.tables().Lineage(true)
 		evidence.Received = historyOf(u.received).With(server.applied).With(server.received).Lineage(false).End()
@@ -164,10 +164,10 @@ func (f *rejoin) decide(ctx context.Context, u unique, server serverState, waiti
 	return verdict, err
 }
 
-// judge is discard.Decide, with the right cause for a primary whose GTIDs have gone back within one term. A server that
+// judge is datadir.Decide, with the right cause for a primary whose GTIDs have gone back within one term. A server that
 // starts from an older disk has a new server ID.
-func (f *rejoin) judge(evidence discard.Evidence) (discard.Verdict, error) {
-	verdict, err := discard.Decide(f.peer, evidence)
+func (f *rejoin) judge(evidence datadir.Evidence) (datadir.Verdict, error) {
+	verdict, err := datadir.Decide(f.peer, evidence)
 	term := uint32(evidence.Own.End().Branch)
 	sameTerm := term == f.up.position[0].Server || term == f.up.history.End()[0].Server
 	if errors.Is(err, engine.ErrKeepsCommits) && sameTerm {
@@ -205,7 +205,7 @@ func (f *rejoin) repeatRefusal(ctx context.Context) error {
 	if err := f.readUpstream(ctx); err != nil {
 		return err
 	}
-	_, err := f.judge(discard.Evidence{
+	_, err := f.judge(datadir.Evidence{
 		Own: f.refusal.own, Received: f.refusal.received, Primary: f.up.tables().Lineage(true), Requested: f.reclone,
 	})
 	return err
@@ -333,7 +333,7 @@ func (f *rejoin) permitClone(ctx context.Context) error {
 	f.replaced, _ = f.queryServerState(ctx) // The files must do for a server that is stopped or hangs.
 	f.replaced.binlogReverted = errors.Is(f.inst.CheckStamps(), instance.ErrBinlogReverted)
 	verdict, err := f.decide(ctx, f.findUnique(f.cfg.DataDir, f.replaced), f.replaced, false)
-	f.replaced.aheadOfMirror = verdict == discard.SaveAndNotify
+	f.replaced.aheadOfMirror = verdict == datadir.SaveAndNotify
 	return err
 }
 
@@ -341,7 +341,7 @@ func (f *rejoin) permitClone(ctx context.Context) error {
 func (f *rejoin) withLogPaths(dir string) instance.Meta {
 	was := f.inst.ReadMetaIn(dir)
 	// Earlier releases did not record the relay log.
-	if name := conf.DefaultRelayLog; was.Relay == "" && fsutil.Exists(filepath.Join(dir, name+".index")) {
+	if name := conf.DefaultRelayLog; was.Relay == "" && filesys.Exists(filepath.Join(dir, name+".index")) {
 		was.Relay = f.inst.Path(name)
 	}
 	for _, path := range []*string{&was.Binlog, &was.Relay} {

@@ -16,14 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/internal/saved"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // TestRevertedPrimary: a primary on an older disk is refused. If it opens all the same, its mirror keeps what it has
@@ -143,7 +142,7 @@ func TestKilledWait(t *testing.T) {
 	}
 	a.awaitState("the server has started", func(s engine.State) bool { return !s.Running || s.Role == engine.RoleMirror })
 	a.followWith(b, peer)
-	if reported.Commits != 1 || reported.Unacknowledged || reported.CanceledWaits == 0 || !fsutil.Exists(reported.SavedIn) {
+	if reported.Commits != 1 || reported.Unacknowledged || reported.CanceledWaits == 0 || !filesys.Exists(reported.SavedIn) {
 		t.Errorf("reported %+v", reported)
 	}
 	a.awaitSaved("1 in shop.t", engine.SeverityCritical)
@@ -277,12 +276,12 @@ func TestExternalRelayLog(t *testing.T) {
 	}
 	var draft engine.Divergence
 	f.peer.OnSaving = func(d engine.Divergence) {
-		if fsutil.Exists(b.cfg.DataDir) {
+		if filesys.Exists(b.cfg.DataDir) {
 			draft = d
 		}
 	}
 	check(t, f.saveDataDir(t.Context()))
-	if draft.Commits != 1 || draft.Unacknowledged || !fsutil.Exists(draft.SavedIn) {
+	if draft.Commits != 1 || draft.Unacknowledged || !filesys.Exists(draft.SavedIn) {
 		t.Errorf("a crash right after the move would report %+v", draft)
 	}
 	if saved, err := b.listSavedDirs(); err != nil || len(saved) != 1 || saved[0].Rows["shop.t"] != 1 {
@@ -302,9 +301,9 @@ func TestSavedTwice(t *testing.T) {
 	b.crash()
 	f.aside = b.siblingDirs().AsideName() + "x"
 	stale := summary{Time: "t", Directory: f.aside, Verified: true}.forStore(summary{}).Summary
-	check(t, errors.Join(os.WriteFile(b.inst.Path(saved.SummaryFile), stale, 0o600),
+	check(t, errors.Join(os.WriteFile(b.inst.Path(datadir.SummaryFile), stale, 0o600),
 		os.WriteFile(b.inst.Path(statementsFile), nil, 0o600), os.WriteFile(b.inst.Path(receivedFile), nil, 0o600)))
-	var verdicts []discard.Verdict
+	var verdicts []datadir.Verdict
 	f.progress = func(engine.Progress) { // A crash can follow any step.
 		dirs, err := b.savedStore().List()
 		check(t, err)
@@ -313,7 +312,7 @@ func TestSavedTwice(t *testing.T) {
 		}
 	}
 	check(t, f.saveDataDir(t.Context()))
-	if len(verdicts) == 0 || slices.Contains(verdicts, discard.Delete) {
+	if len(verdicts) == 0 || slices.Contains(verdicts, datadir.Delete) {
 		t.Errorf("the verdicts before the new summary are %v, want the directory kept", verdicts)
 	}
 	dirs, err := b.listSavedDirs()
@@ -420,7 +419,7 @@ func TestRefusalNamesCause(t *testing.T) {
 		f.up.history, err = binlog.ParseHistory(history)
 		check(t, err)
 		f.up.position = f.up.history.End()
-		_, err = f.judge(discard.Evidence{Own: own, Primary: f.up.history.Lineage(true)})
+		_, err = f.judge(datadir.Evidence{Own: own, Primary: f.up.history.Lineage(true)})
 		if !errors.Is(err, engine.ErrKeepsCommits) || !strings.Contains(err.Error(), want) {
 			t.Errorf("with the primary at %s: got %v, want %q", history, err, want)
 		}

@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // newPairWithSmallBinlogDisk returns a primary that commits alone, its mirror, and a function that fills the disk.
@@ -65,8 +65,8 @@ func TestLogFull(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		return s.Stalled > 3*time.Second
 	})
-	if !strings.Contains(hold.JoinWarnings(got.Warnings), "full") {
-		t.Errorf("warning %q", hold.JoinWarnings(got.Warnings))
+	if !strings.Contains(lease.JoinWarnings(got.Warnings), "full") {
+		t.Errorf("warning %q", lease.JoinWarnings(got.Warnings))
 	}
 	if w := a.awaitWarning("binlog_disk_full", ""); !w.BlocksRestart {
 		t.Errorf("the server may be restarted on a full disk: %+v", w)

@@ -18,21 +18,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/saved"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // summarize describes the transactions of a copy with the metadata was.
-func (f *rejoin) summarize(u unique, was instance.Meta, verdict discard.Verdict) summary {
+func (f *rejoin) summarize(u unique, was instance.Meta, verdict datadir.Verdict) summary {
 	clients := u.clients()
 	s := summary{
 		Time: clock.Now().UTC().Format(time.RFC3339), Primary: f.peer.Host,
-		Acknowledged: verdict != discard.Save && verdict != discard.Delete, Replicated: verdict == discard.SaveAndNotify,
+		Acknowledged: verdict != datadir.Save && verdict != datadir.Delete, Replicated: verdict == datadir.SaveAndNotify,
 		ClientTransactions: &clients.Commits, CanceledWaits: cmp.Or(was.CanceledWaits, f.tail.CanceledWaits),
 		ClientBytes: clients.Bytes, clients: clients,
 	}
@@ -50,10 +49,10 @@ func (f *rejoin) summarize(u unique, was instance.Meta, verdict discard.Verdict)
 
 // saveUnique saves transactions in a directory of their own if the verdict requires it, and then returns its summary.
 // After an error, the rejoin must not go on.
-func (f *rejoin) saveUnique(ctx context.Context, u unique, verdict discard.Verdict) (summary, error) {
+func (f *rejoin) saveUnique(ctx context.Context, u unique, verdict datadir.Verdict) (summary, error) {
 	was := f.inst.ReadMeta()
 	s := f.summarize(u, was, verdict)
-	if verdict == discard.Delete {
+	if verdict == datadir.Delete {
 		return summary{}, f.recordDiscarded(ctx, s)
 	}
 	// A server that fails to start must not fill the disk with one copy for each attempt.
@@ -64,7 +63,7 @@ func (f *rejoin) saveUnique(ctx context.Context, u unique, verdict discard.Verdi
 		s.Acknowledged, s.Replicated = s.Acknowledged || k.Acknowledged, s.Replicated && k.Replicated
 		return s, f.replaceSummary(ctx, s)
 	}
-	s, err := f.extract(ctx, u, s, func(s summary) saved.Description { return s.forStore(s) })
+	s, err := f.extract(ctx, u, s, func(s summary) datadir.SavedDescription { return s.forStore(s) })
 	if err != nil {
 		return summary{}, err
 	}
@@ -78,10 +77,10 @@ func (f *rejoin) saveUnique(ctx context.Context, u unique, verdict discard.Verdi
 
 // extract exports the transactions to a new directory, and returns their summary with its name and the rows.
 func (f *rejoin) extract(
-	ctx context.Context, u unique, s summary, describe func(summary) saved.Description,
+	ctx context.Context, u unique, s summary, describe func(summary) datadir.SavedDescription,
 ) (summary, error) {
 	s.Directory = f.siblingDirs().AsideName()
-	if err := f.savedStore().Extract(f.peer, s.Directory, func(dir string) (saved.Description, error) {
+	if err := f.savedStore().Extract(f.peer, s.Directory, func(dir string) (datadir.SavedDescription, error) {
 		err := f.exportUnique(ctx, u, dir, &s)
 		return describe(s), err
 	}); err != nil {
@@ -109,12 +108,12 @@ func (f *rejoin) reportDiverged() {
 	f.notices.Expire()
 	// That they are unacknowledged is not proved before checkTruncation, which a later rejoin runs.
 	if s := f.saved; s.onlyCopy() && (!s.unacknowledged() || f.inst.ReadMeta().Tail == "") {
-		saved.Report(f.peer, s.divergence())
+		datadir.SavedReport(f.peer, s.divergence())
 	}
 }
 
 // draftReport keeps the report of the last saved transactions safe from a crash before reportDiverged.
-func (f *rejoin) draftReport() { saved.Draft(f.peer, f.saved.divergence()) }
+func (f *rejoin) draftReport() { datadir.SavedDraft(f.peer, f.saved.divergence()) }
 
 // toReport returns the summary that the rejoin's one report describes: s, or that of the transactions saved before.
 func (f *rejoin) toReport(s summary) summary {
@@ -129,7 +128,7 @@ func (f *rejoin) toReport(s summary) summary {
 func (f *rejoin) summarizeDataDir(dir string) (unique, summary) {
 	was := f.withLogPaths(dir)
 	u := f.findUnique(dir, f.replaced)
-	s := f.summarize(u, was, discard.SaveAndWarn)
+	s := f.summarize(u, was, datadir.SaveAndWarn)
 	s.Acknowledged, s.Verified = s.onlyCopy(), f.replaced.accepted
 	s.Replicated = f.replaced.aheadOfMirror && f.isReplicated(u, was)
 	return u, s
@@ -159,7 +158,7 @@ func (f *rejoin) exportUnique(ctx context.Context, u unique, dir string, s *summ
 	}
 	f.log.WarnContext(ctx, "saving whole log files", slog.Any("error", errors.Join(err, u.incomplete)))
 	for _, name := range slices.Concat(u.logged.Files, u.received.Files) {
-		if fsutil.IsWithin(dir, name) {
+		if filesys.IsWithin(dir, name) {
 			continue
 		}
 		if err := f.writeSaved(filepath.Join(dir, filepath.Base(name)), func(out *os.File) error {

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/doctor"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/doctor"
 )
 
 // NewExaminer returns the doctor checks for an instance. It changes nothing.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // awaitDifferences exchanges descriptions until the mirror's warnings have the codes and contain the texts.
@@ -37,7 +37,7 @@ func awaitDifferences(primary, mirror *host, accepted []string, codes string, te
 		for _, w := range found {
 			got = append(got, w.Code)
 		}
-		text := hold.JoinWarnings(found)
+		text := lease.JoinWarnings(found)
 		if strings.Join(got, " ") != codes || slices.ContainsFunc(texts, func(s string) bool {
 			return !strings.Contains(text, s)
 		}) {

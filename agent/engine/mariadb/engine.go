@@ -10,16 +10,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/commitrate"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/internal/turn"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 var (
@@ -34,10 +32,10 @@ const pollInterval = 2 * time.Millisecond
 type Engine struct {
 	cfg     Config
 	log     *slog.Logger
-	user    owner.User
+	user    dbuser.User
 	inst    *instance.Instance
 	watcher *process.Watcher
-	turn    *turn.Turn // held by the one call that may change the instance
+	turn    *supervisor.OpLock // held by the one call that may change the instance
 
 	adminConn  *sqlconn.Session // used by the call that holds the turn
 	pollConn   *sqlconn.Session // used by Observe
@@ -46,13 +44,13 @@ type Engine struct {
 	checkConn  *sqlconn.Session // for readiness checks
 	killConn   *sqlconn.Session // terminates clients that block adminConn
 
-	promotePlan  *emergency.Plan[*promotion]
-	releasePlan  *emergency.Plan[*process.Run]
-	handoverPlan *emergency.Plan[*handover]
+	promotePlan  *supervisor.Plan[*promotion]
+	releasePlan  *supervisor.Plan[*process.Run]
+	handoverPlan *supervisor.Plan[*handover]
 	afterPromote background.Job
 	afterRelease background.Job
-	monitor      emergency.Monitor
-	loginFiles   *owner.LoginFiles
+	monitor      supervisor.Monitor
+	loginFiles   *dbuser.LoginFiles
 	allowed      sync.Map // statement of checkAllowed -> the connection on which it was tried
 	settingsSeen runSettingsSeen
 	unpaired     atomic.Bool
@@ -66,10 +64,10 @@ type Engine struct {
 	// that the agent calls Follow.
 	wantsReconnect atomic.Bool
 
-	runMu      sync.Mutex        // held while a server becomes the current run
-	serverIDMu sync.Mutex        // held while server_id is being set
-	syncMu     sync.Mutex        // serializes syncStoppedFiles
-	polls      turn.HealthChecks // serializes Observe
+	runMu      sync.Mutex              // held while a server becomes the current run
+	serverIDMu sync.Mutex              // held while server_id is being set
+	syncMu     sync.Mutex              // serializes syncStoppedFiles
+	polls      supervisor.HealthChecks // serializes Observe
 	tasks      background.Tasks
 	logFrom    atomic.Int64 // offset in the server log at the last start
 	addresses  atomic.Value // []netip.Addr; see ListenAddresses
@@ -89,7 +87,7 @@ type Engine struct {
 	backlog           backlog                // used only by Observe
 	lastAcknowledging time.Time              // used only by Observe; see PollReplica
 	lastSemiSync      sqlconn.SemiSyncStatus // used only by Observe
-	commitRate        commitrate.Meter       // likewise
+	commitRate        supervisor.CommitMeter // likewise
 	definitionSync    definitionSync         // likewise
 	relay             relayKeeper
 	killed            killedWaits
@@ -128,11 +126,11 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 		return nil, err
 	}
 	e := &Engine{
-		cfg: inst.Config(), log: logger, user: inst.User(), inst: inst, turn: turn.New(),
-		polls: turn.NewHealthChecks(), incident: incident{now: clock.Now, idleStartTimeout: idleStartTimeout},
+		cfg: inst.Config(), log: logger, user: inst.User(), inst: inst, turn: supervisor.NewOpLock(),
+		polls: supervisor.NewHealthChecks(), incident: incident{now: clock.Now, idleStartTimeout: idleStartTimeout},
 	}
 	t := e.cfg.ReplicationTLS
-	e.loginFiles = owner.NewLoginFiles(e.user, t.CA, t.Cert, t.Key)
+	e.loginFiles = dbuser.NewLoginFiles(e.user, t.CA, t.Cert, t.Key)
 	for _, s := range []**sqlconn.Session{
 		&e.adminConn, &e.pollConn, &e.probeConn, &e.healthConn, &e.checkConn, &e.killConn,
 	} {

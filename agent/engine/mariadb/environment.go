@@ -6,9 +6,9 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // saveEnvironment records the arguments and environment of a server that is being adopted. A later manual start does
@@ -19,10 +19,10 @@ func (e *Engine) saveEnvironment(ctx context.Context, r *process.Run) {
 			e.log.WarnContext(ctx, "the agent's next start of the server may lack its arguments", slog.Any("error", err))
 		}
 	}
-	if e.inst.ReadMeta().Role != "" && fsutil.Exists(e.inst.EnvironmentFile()) {
+	if e.inst.ReadMeta().Role != "" && filesys.Exists(e.inst.EnvironmentFile()) {
 		return
 	}
-	if err := owner.SaveEnvironment(e.inst.EnvironmentFile(), r.PID); err != nil {
+	if err := dbuser.SaveEnvironment(e.inst.EnvironmentFile(), r.PID); err != nil {
 		e.log.WarnContext(ctx, "the agent's next start of the server will lack its environment variables",
 			slog.Any("error", err))
 	}

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // ANALYZE, OPTIMIZE or FLUSH on a mirror creates an errant transaction, which takes the sequence number of the
@@ -74,7 +74,7 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 	if purged && what == "" {
 		what = "its binlog no longer shows what the transactions up to " + own.Before.String() + " changed"
 	}
-	if (discard.Evidence{NoUniqueCommits: what == ""}).Verdict() != discard.Delete {
+	if (datadir.Evidence{NoUniqueCommits: what == ""}).Verdict() != datadir.Delete {
 		return errors.Join(fmt.Errorf("%w: %s", errWritten, what),
 			e.inst.UpdateMeta(func(n *instance.Meta) { n.Written = true }))
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
 )
 
 // TestErrantStatements checks how the statements that a real server has logged on a mirror are judged.

@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // TestFailover: the primary is killed under load, the mirror takes over with every acknowledged row, and the old
@@ -193,7 +193,7 @@ func TestForced(t *testing.T) {
 		t.Errorf("kept: %+v", kept)
 	}
 	a.awaitState("reports the saved data",
-		func(s engine.State) bool { return strings.Contains(hold.JoinWarnings(s.Warnings), "3 in shop.t") })
+		func(s engine.State) bool { return strings.Contains(lease.JoinWarnings(s.Warnings), "3 in shop.t") })
 	awaitSameRows(t, a, b)
 }
 

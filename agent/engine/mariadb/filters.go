@@ -12,16 +12,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/shell"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
 // Some settings let a mirror acknowledge a transaction and end up with other rows than its primary. The pair is not
@@ -38,7 +36,7 @@ func (f *rejoin) recordSourceFilter(ctx context.Context) error {
 	}
 	defer s.Close()
 	if f.peer.Async {
-		ctx, cancel = context.WithTimeoutCause(ctx, timeouts.Scale(ctx, timeouts.Scale(ctx, quickQueryTimeout)), errLogBusy)
+		ctx, cancel = context.WithTimeoutCause(ctx, engine.ScaleTimeout(ctx, engine.ScaleTimeout(ctx, quickQueryTimeout)), errLogBusy)
 		defer cancel()
 	}
 	filters, err := s.BinlogFilters(ctx)
@@ -259,7 +257,7 @@ func (e *Engine) withRestart(primary bool, w engine.Warning) engine.Warning {
 		w.Remedy += ", and restart the server"
 	case primary:
 		w.Remedy += ", then restart the primary, with write downtime"
-		w.Command = "witnessctl pair restart " + shell.Quote(partner.Pair) + " --interrupt"
+		w.Command = "witnessctl pair restart " + proc.ShellQuote(partner.Pair) + " --interrupt"
 	default:
 		w.Remedy += ", then stop this standby's server, which its agent starts again"
 		w.Command, w.CommandHost = e.shutdownCommand(), partner.Self
@@ -269,7 +267,7 @@ func (e *Engine) withRestart(primary bool, w engine.Warning) engine.Warning {
 
 // shutdownCommand returns the shell command that stops the server.
 func (e *Engine) shutdownCommand() string {
-	return "mariadb-admin --socket=" + shell.Quote(e.cfg.Socket) + " shutdown"
+	return "mariadb-admin --socket=" + proc.ShellQuote(e.cfg.Socket) + " shutdown"
 }
 
 // tableDefaultsConflict is true on a server that refuses to create an InnoDB table with its default options.
@@ -323,7 +321,7 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 		w.Text = "binlog_format = STATEMENT lets the mirror compute different values than the primary"
 		w.Command = "SET GLOBAL binlog_format = ROW"
 	case len(affected) > 0:
-		w.Text = "sessions " + textlist.JoinFew(affected) + " still have binlog_format = STATEMENT, " +
+		w.Text = "sessions " + engine.JoinFew(affected) + " still have binlog_format = STATEMENT, " +
 			"so the mirror may compute other values"
 		w.Remedy = "reconnect those clients"
 	default:

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
 )
 
 // TestBinlogFilterRemedy: the command restarts the server that has the filter, and needs no switchover.

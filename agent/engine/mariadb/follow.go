@@ -14,12 +14,11 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // Follow makes the instance a running mirror or replica of its peer. It resumes replication if possible, and
@@ -62,8 +61,8 @@ type rejoin struct {
 	primarySilent bool
 
 	// These are set during a clone.
-	layout      layout.Layout
-	staged      *layout.Clone
+	layout      instance.Layout
+	staged      *instance.CloneLayout
 	aside       string // where the old data directory goes
 	olderSource bool   // the primary runs an older release series
 	isRepair    bool   // it replaces a copy that does not work, and not one whose history calls for it

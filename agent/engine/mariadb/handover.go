@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 const (
@@ -45,18 +45,18 @@ type handover struct {
 	last   binlog.Position
 }
 
-func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
+func (e *Engine) newHandoverPlan() *supervisor.Plan[*handover] {
 	// A primary that could not come back as the mirror is not stopped.
 	startable := func(ctx context.Context, _ *handover) error {
-		return emergency.WithRemedy(e.inst.CheckStartable(ctx, e.checkConn), instance.FixOptions)
+		return supervisor.WithRemedy(e.inst.CheckStartable(ctx, e.checkConn), instance.FixOptions)
 	}
-	return emergency.NewPlan(emergency.HandOver,
-		emergency.Required("startable", startable, func(ctx context.Context, h *handover) error {
+	return supervisor.NewPlan(supervisor.HandOver,
+		supervisor.Required("startable", startable, func(ctx context.Context, h *handover) error {
 			return errors.Join(startable(ctx, h), e.checkLoginForSwitchover(ctx, h.peer))
 		}),
-		emergency.Required("restart_gate", func(ctx context.Context, _ *handover) error { return e.inst.CheckGate(ctx) },
+		supervisor.Required("restart_gate", func(ctx context.Context, _ *handover) error { return e.inst.CheckGate(ctx) },
 			func(ctx context.Context, _ *handover) error { return e.inst.CloseGate(ctx) }),
-		emergency.Required("mirror", func(context.Context, *handover) error { return e.mirror.checkFollows() },
+		supervisor.Required("mirror", func(context.Context, *handover) error { return e.mirror.checkFollows() },
 			func(ctx context.Context, h *handover) (err error) {
 				if h.mirror, err = e.inst.ConnectPartner(ctx, h.peer); err != nil {
 					return err
@@ -67,14 +67,14 @@ func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
 				}
 				return err
 			}),
-		emergency.Required("drain", func(ctx context.Context, _ *handover) error {
+		supervisor.Required("drain", func(ctx context.Context, _ *handover) error {
 			return errors.Join(e.checkAllowed(ctx, tryReadOnly, tryKill), sqlconn.CheckConnected(ctx, e.killConn))
 		}, e.drain),
-		emergency.Required("stop", func(ctx context.Context, h *handover) error {
+		supervisor.Required("stop", func(ctx context.Context, h *handover) error {
 			return errors.Join(e.checkAllowed(ctx, tryInnoDB), unix.Kill(h.run.PID, 0))
 		}, func(ctx context.Context, h *handover) error { return e.stopDrained(ctx, h.run) }),
 		// Everything is on disk, so nothing needs a rollback. Without the record, it rejoins like a crashed primary.
-		emergency.Deferred("record_role", func(context.Context, *handover) error {
+		supervisor.Deferred("record_role", func(context.Context, *handover) error {
 			return e.inst.UpdateMeta(func(n *instance.Meta) { n.Role, n.Boot = instance.HandedOver, "" })
 		}),
 	)

@@ -20,14 +20,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/enginetest"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/test/enginetest"
 	"github.com/witnessd/witnessd/test/mariadbtest"
-	"github.com/witnessd/witnessd/test/ports"
-	"github.com/witnessd/witnessd/test/scratch"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // testbed holds all test servers, and the template data directory that each test copies.
@@ -39,7 +38,7 @@ var testbed struct {
 }
 
 func TestMain(m *testing.M) {
-	os.Exit(scratch.Run(m, "mdt", "6", func(dir string) { testbed.dir = dir }))
+	os.Exit(testenv.RunInScratchDir(m, "mdt", "6", func(dir string) { testbed.dir = dir }))
 }
 
 func check(t testing.TB, err error) {
@@ -112,7 +111,7 @@ func newHost(t testing.TB, base, name string, change ...func(*Config)) *host {
 	}
 	cfg.DataDir, cfg.Socket = filepath.Join(dir, "data"), filepath.Join(dir, "s")
 	cfg.StateFile, cfg.ConfigFile = filepath.Join(dir, "state.reached"), filepath.Join(dir, "my.cnf")
-	cfg.OSUser, cfg.Listen = mariadbtest.OSUser(), ports.For(t)
+	cfg.OSUser, cfg.Listen = mariadbtest.OSUser(), testenv.AddressFor(t)
 	cfg.Settings = map[string]string{
 		"innodb_buffer_pool_size": "16M", "innodb_log_file_size": "8M", "performance_schema": "OFF",
 		"aria_pagecache_buffer_size": "1M",

@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // KILL QUERY, which drivers send after a query timeout, ends a commit's wait for the mirror. The client sees a success,
@@ -97,13 +97,13 @@ func (e *Engine) observeKilledWaits(
 
 // listWaitingSessions returns the TCP clients whose commit waits for the mirror. Only the leader of a group commit
 // shows that, but its followers succeed with it, and the groups behind it wait too.
-func listWaitingSessions(all []sqlconn.Row) (sessions []hold.Waiter) {
+func listWaitingSessions(all []sqlconn.Row) (sessions []lease.Waiter) {
 	if !slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror) {
 		return nil
 	}
 	for _, row := range all {
 		if session, ok := engine.ParseSession(row["host"]); ok && (row.WaitsForMirror() || row.MayFollowGroupCommit()) {
-			sessions = append(sessions, hold.Waiter{Session: session})
+			sessions = append(sessions, lease.Waiter{Session: session})
 		}
 	}
 	return sessions

@@ -14,11 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/internal/undo"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 	"github.com/witnessd/witnessd/test/mariadbtest"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // makeDir creates a directory beside the data directory.
@@ -97,7 +96,7 @@ func TestLayoutIsKept(t *testing.T) {
 	a.mustExec("set global innodb_fast_shutdown = 0")
 	a.stopManually()
 	a.becomePrimary(b)
-	if !fsutil.Exists(a.inst.Path("undo001")) {
+	if !filesys.Exists(a.inst.Path("undo001")) {
 		t.Fatal("the primary has no undo tablespace to send")
 	}
 	a.mustRelease()
@@ -112,7 +111,7 @@ func TestLayoutIsKept(t *testing.T) {
 	for _, path := range []string{disk + "/ibdata1", disk + "/ib_logfile0", disk + "/aria_log_control", shop + "/t.ibd",
 		logs + "/run/pid", logs + "/bin.index",
 		b.inst.Path("undo/undo001"), b.inst.Path("notes"), b.inst.Path("error.err")} {
-		if !fsutil.Exists(path) {
+		if !filesys.Exists(path) {
 			t.Errorf("%s is missing", path)
 		}
 	}
@@ -189,7 +188,7 @@ func TestVacate(t *testing.T) {
 	if got := strings.Join(ListEffects(t.Context(), a.cfg), "\n"); !strings.Contains(got, "restarted once") {
 		t.Errorf("effects: %s", got)
 	}
-	ctx, log := undo.Begin(t.Context())
+	ctx, log := engine.BeginUndo(t.Context())
 	if _, err := Vacate(ctx, a.cfg, false, false); err == nil {
 		t.Fatal("a database was moved without force")
 	}
@@ -249,7 +248,7 @@ func TestPIDDirIsNotCreatedByRoot(t *testing.T) {
 	check(t, os.Chmod(closed, 0o555))
 	a.addOption("pid_file=" + closed + "/run/pid")
 	a.becomePrimary(b)
-	if fsutil.Exists(closed + "/run") {
+	if filesys.Exists(closed + "/run") {
 		t.Error("the database's user got a directory that it could not have created")
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
 )
 
 // logScanTimeout is how long the health check that starts a scan waits for it. A later one picks up the result.

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"sync/atomic"
 
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
 )
 
 // Outside a pair, a server may run without a binlog, so equal GTIDs do not prove equal rows. A copy therefore

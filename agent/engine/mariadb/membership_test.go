@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
 )
 
 const insertUnlogged = "set statement sql_log_bin = 0 for insert into shop.t values (1001, 'unlogged')"

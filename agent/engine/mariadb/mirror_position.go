@@ -11,11 +11,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // mirrorPoller polls the mirror's replication position, which the primary does not track.
@@ -58,7 +57,7 @@ func (p *mirrorPoller) pollStatus(
 	unreachable := p.last.LastError != ""
 	p.mu.Unlock()
 	if !waited && !e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, mirrorQueryTimeout))
+		ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, mirrorQueryTimeout))
 		defer cancel()
 		answer, err := p.queryMirror(ctx, e, address)
 		if err != nil {

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
 )
 
 // addOption adds a line to a host's option file.

@@ -12,15 +12,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // notices caches warnings that change slowly and are too expensive to check in every poll.
@@ -116,7 +115,7 @@ func (e *Engine) findNotices(ctx context.Context, primary bool) (found []engine.
 	skipped, errSkipped := e.skippedRowsWarning()
 	found = append(found, skipped...)
 	kept, errKept := e.savedDirWarnings(ctx, savedSizeLimit)
-	if _, err := owner.LoadEnvironment(e.inst.EnvironmentFile()); err != nil {
+	if _, err := dbuser.LoadEnvironment(e.inst.EnvironmentFile()); err != nil {
 		add(warning.EnvironmentUnreadable, "the server's next start will lack its environment variables: "+err.Error(), "")
 	}
 	if err = errors.Join(err, errKept, errSkipped, e.inst.CheckArguments()); err != nil {
@@ -178,5 +177,5 @@ func (e *Engine) cutOffReplicas(ctx context.Context, s *sqlconn.Session) (string
 	if err = e.inst.UpdateMeta(func(n *instance.Meta) { n.CutOff = strings.Join(left, "\n") }); len(left) == 0 {
 		return "", err
 	}
-	return "the binary log had to be reset, which has cut off the replicas " + textlist.JoinFew(left), err
+	return "the binary log had to be reset, which has cut off the replicas " + engine.JoinFew(left), err
 }

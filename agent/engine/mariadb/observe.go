@@ -13,15 +13,14 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/backup"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // Observe returns the instance's state without changing its role or data.
@@ -197,7 +196,7 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	state.Position, state.Replayed = applied.ToEngine(), applied.ToEngine()
 	asking, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer time.AfterFunc(timeouts.Scale(ctx, replicaStatusTimeout), func() {
+	defer time.AfterFunc(engine.ScaleTimeout(ctx, replicaStatusTimeout), func() {
 		if !process.IsSaturated(r.PID) {
 			cancel()
 		}

@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
 )
 
 var _ engine.OpenLoginLister = (*Engine)(nil)

@@ -12,13 +12,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // Open sessions keep their privileges, and a mirror that streams needs neither its account nor the pair's ID. So a pair
@@ -149,7 +148,7 @@ func (e *Engine) checkLoginForSwitchover(ctx context.Context, peer engine.Peer) 
 	if !peer.Switchover {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, quickQueryTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, quickQueryTimeout))
 	defer cancel()
 	err := e.inst.WithSession(ctx, tryPrivileges)
 	if sqlconn.IsLoginError(err) || sqlconn.HasCode(err, sqlconn.CodeNoPrivilege) {

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // awaitOwnChecks repeats the checks without their pauses until the warnings have a text, or no longer have it.
@@ -20,7 +20,7 @@ func (h *host) awaitOwnChecks(text string, present bool) {
 	h.t.Helper()
 	h.awaitState(fmt.Sprint(text, ": ", present), func(s engine.State) bool {
 		h.health.own.poller.Expire()
-		return strings.Contains(hold.JoinWarnings(s.Warnings), text) == present
+		return strings.Contains(lease.JoinWarnings(s.Warnings), text) == present
 	})
 }
 

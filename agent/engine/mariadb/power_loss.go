@@ -14,14 +14,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // errInconsistent means that a standby's files may not match its position after a power loss.
@@ -93,7 +93,7 @@ func (e *Engine) syncRelaxedWrites(ctx context.Context, s *sqlconn.Session) erro
 		return err
 	}
 	for _, name := range slices.Concat(logged, received) {
-		if err := copies.SyncTree(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := datadir.SyncTree(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -136,7 +136,7 @@ func (e *Engine) syncStoppedFiles(ctx context.Context) error {
 	if was.Started == boot && e.lastRun() != nil {
 		e.advanceStamps(ctx)
 	}
-	err = errors.Join(e.inst.SyncFilesChangedSince(clock.Now().Add(-writebackDelay)), copies.SyncTree(closed))
+	err = errors.Join(e.inst.SyncFilesChangedSince(clock.Now().Add(-writebackDelay)), datadir.SyncTree(closed))
 	return errors.Join(err, e.inst.UpdateMeta(func(n *instance.Meta) {
 		switch {
 		case n.Started != boot: // A sync cannot bring back what an earlier boot has lost.
@@ -183,11 +183,11 @@ func (f *rejoin) checkUnsyncedFiles() error {
 	case err != nil:
 		return err
 	case len(found.Emptied) > 0:
-		return fmt.Errorf("%w: nothing is left in %s", errInconsistent, textlist.JoinFew(found.Emptied))
+		return fmt.Errorf("%w: nothing is left in %s", errInconsistent, engine.JoinFew(found.Emptied))
 	case !was.PowerLost:
 		return nil
 	case len(found.Tables) > 0:
-		return fmt.Errorf("%w: tables outside InnoDB may lack rows: %s", errInconsistent, textlist.JoinFew(found.Tables))
+		return fmt.Errorf("%w: tables outside InnoDB may lack rows: %s", errInconsistent, engine.JoinFew(found.Tables))
 	}
 	return f.inst.UpdateMeta(func(n *instance.Meta) { n.PowerLost, n.Unchecked = false, true })
 }
@@ -202,7 +202,7 @@ func (e *Engine) describeEmptiedFiles() (string, error) {
 	case err != nil:
 		return "", err
 	case len(found.Emptied) > 0:
-		return "a power loss has emptied " + textlist.JoinFew(found.Emptied) + " in " + e.cfg.DataDir, nil
+		return "a power loss has emptied " + engine.JoinFew(found.Emptied) + " in " + e.cfg.DataDir, nil
 	}
 	return "", e.inst.UpdateMeta(func(n *instance.Meta) { n.PowerLost = false })
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
 	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 

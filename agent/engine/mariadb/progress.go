@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/hosthealth"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/internal/hosthealth"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
 
 // TestReadProgress checks that only clients' commits count, and that a suspended server makes no progress.

@@ -11,12 +11,12 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // promotion is the state shared by the steps of one promotion.
@@ -38,48 +38,48 @@ func (p *promotion) endEviction() {
 
 // newPromotePlan returns the steps that make a primary from any state: apply the relay log, verify that commits wait
 // for the mirror, and only then allow writes.
-func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
-	type step = emergency.Func[*promotion]
+func (e *Engine) newPromotePlan() *supervisor.Plan[*promotion] {
+	type step = supervisor.Func[*promotion]
 	plain := func(f func(context.Context) error) step {
 		return func(ctx context.Context, _ *promotion) error { return f(ctx) }
 	}
 	inSession := func(f sqlconn.Func) step {
 		return func(ctx context.Context, _ *promotion) error { return e.inst.WithSession(ctx, f) }
 	}
-	return emergency.NewPlan(emergency.Promote,
-		emergency.Required("data", e.checkData, e.checkData),
-		emergency.Required("server", e.checkServer, e.findOrStart),
-		emergency.Required("restart_gate", plain(e.inst.CheckGate), plain(e.inst.CloseGate)),
-		emergency.Required("apply_relay_log", e.checkApply, e.applyReceived),
-		emergency.Required("settings", e.checkTermSettings, e.beginTerm),
-		emergency.Required("record_role", func(context.Context, *promotion) error { return e.inst.CheckMeta() },
+	return supervisor.NewPlan(supervisor.Promote,
+		supervisor.Required("data", e.checkData, e.checkData),
+		supervisor.Required("server", e.checkServer, e.findOrStart),
+		supervisor.Required("restart_gate", plain(e.inst.CheckGate), plain(e.inst.CloseGate)),
+		supervisor.Required("apply_relay_log", e.checkApply, e.applyReceived),
+		supervisor.Required("settings", e.checkTermSettings, e.beginTerm),
+		supervisor.Required("record_role", func(context.Context, *promotion) error { return e.inst.CheckMeta() },
 			e.recordRole),
 		// After the role: a retry would take what this step logs on a mirror for a client's write.
-		emergency.Required("agent_tables", e.checkTables, e.ensureTables),
-		emergency.Required("hold_commits", e.checkHold, e.holdOrWarn),
-		emergency.Required("allow_writes", e.checkWrites, e.allowWrites),
+		supervisor.Required("agent_tables", e.checkTables, e.ensureTables),
+		supervisor.Required("hold_commits", e.checkHold, e.holdOrWarn),
+		supervisor.Required("allow_writes", e.checkWrites, e.allowWrites),
 		// The step hold_commits has synced all earlier transactions.
-		emergency.Deferred("record_durable", plain(func(context.Context) error {
+		supervisor.Deferred("record_durable", plain(func(context.Context) error {
 			return e.inst.UpdateMeta(func(n *instance.Meta) { n.Boot, n.CatchingUp = "", false })
 		})),
-		emergency.Deferred("unblock_clients", func(ctx context.Context, p *promotion) error {
+		supervisor.Deferred("unblock_clients", func(ctx context.Context, p *promotion) error {
 			if p.serving {
 				return nil
 			}
 			return e.inst.WithSession(ctx, unblockClients)
 		}),
-		emergency.Deferred("events", inSession(e.restoreEvents)),
-		emergency.Deferred("forget_primary", inSession(func(ctx context.Context, s *sqlconn.Session) error {
+		supervisor.Deferred("events", inSession(e.restoreEvents)),
+		supervisor.Deferred("forget_primary", inSession(func(ctx context.Context, s *sqlconn.Session) error {
 			if was, err := s.ReplicaStatus(ctx); err != nil || !was.Configured {
 				return err
 			}
 			return s.ResetReplica(ctx)
 		})),
-		emergency.Deferred("restore_limits", inSession(e.restoreLimits)),
-		emergency.Deferred("replication_account", inSession(func(ctx context.Context, s *sqlconn.Session) error {
+		supervisor.Deferred("restore_limits", inSession(e.restoreLimits)),
+		supervisor.Deferred("replication_account", inSession(func(ctx context.Context, s *sqlconn.Session) error {
 			return e.restoreAccount(ctx, s, false)
 		})),
-		emergency.Deferred("option_file", plain(e.inst.WriteGate)),
+		supervisor.Deferred("option_file", plain(e.inst.WriteGate)),
 	)
 }
 
@@ -149,7 +149,7 @@ func (e *Engine) checkServer(ctx context.Context, _ *promotion) error {
 	if err != nil || reason == "" {
 		return err
 	}
-	return emergency.WithRemedy(e.inst.CheckStartable(ctx, e.checkConn), instance.FixOptions)
+	return supervisor.WithRemedy(e.inst.CheckStartable(ctx, e.checkConn), instance.FixOptions)
 }
 
 func (e *Engine) findOrStart(ctx context.Context, p *promotion) (err error) {
@@ -223,7 +223,7 @@ func (e *Engine) checkApply(ctx context.Context, _ *promotion) error {
 		return err
 	}
 	if sqlconn.HasErrantTransactions(found) && e.inst.ReadMeta().Role == instance.WasMirror {
-		return emergency.WithRemedy(errors.New("the mirror has transactions of its own"),
+		return supervisor.WithRemedy(errors.New("the mirror has transactions of its own"),
 			"the agent repairs or clones it; keep accounts with READ_ONLY ADMIN from writing there")
 	}
 	// A running applier needs no help. Otherwise the agent has to find the pending transactions in the files.
@@ -335,7 +335,7 @@ func (e *Engine) checkHold(ctx context.Context, _ *promotion) error {
 	}
 	for name, value := range found {
 		if value != "0" {
-			return emergency.WithRemedy(fmt.Errorf("%s = %s may keep InnoDB from committing", name, value),
+			return supervisor.WithRemedy(fmt.Errorf("%s = %s may keep InnoDB from committing", name, value),
 				"remove the setting, then run "+e.shutdownCommand()+" on this host; the agent starts the server again")
 		}
 	}
@@ -367,7 +367,7 @@ func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
 func (e *Engine) checkWrites(ctx context.Context, _ *promotion) error {
 	found, err := e.checkConn.QueryRow(ctx, "select @@global.tx_read_only as closed")
 	if err == nil && found["closed"] != "0" {
-		return emergency.WithRemedy(errors.New("tx_read_only (transaction_read_only) = ON would keep clients from writing"),
+		return supervisor.WithRemedy(errors.New("tx_read_only (transaction_read_only) = ON would keep clients from writing"),
 			"run SET GLOBAL tx_read_only = OFF, and remove the setting from the option files")
 	}
 	return errors.Join(err, e.checkAllowed(ctx, tryReadOnly))

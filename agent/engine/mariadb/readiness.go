@@ -12,11 +12,11 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // readinessWarnings returns the latest result of the dry runs that the instance's role may need, and starts the next
@@ -58,7 +58,7 @@ func (e *Engine) prepareForEmergency(ctx context.Context) {
 // startWarnings reports option files with which the server could not start. A running server can still be promoted.
 func (e *Engine) startWarnings(ctx context.Context) []engine.Warning {
 	if err := e.inst.CheckStartable(ctx, e.checkConn); err != nil {
-		return []engine.Warning{warning.OptionFilesInvalid.If(errors.Is(err, emergency.ErrCannotStart)).With(
+		return []engine.Warning{warning.OptionFilesInvalid.If(errors.Is(err, supervisor.ErrCannotStart)).With(
 			err.Error(), instance.FixOptions)}
 	}
 	return nil
@@ -96,7 +96,7 @@ func (e *Engine) checkAllowed(ctx context.Context, statements ...string) error {
 			return err
 		}
 		if err != nil {
-			return emergency.WithRemedy(err, "grant ALL PRIVILEGES to the agent's account, "+e.cfg.User)
+			return supervisor.WithRemedy(err, "grant ALL PRIVILEGES to the agent's account, "+e.cfg.User)
 		}
 		e.allowed.Store(text, connection)
 	}
@@ -109,10 +109,10 @@ const minFreeSpace = 1 << 20
 // checkDirectory fails unless the server could create and extend files in dir. what names the directory's use.
 func (e *Engine) checkDirectory(what, dir string) error {
 	if err := e.user.CheckWritable(dir); err != nil {
-		return emergency.WithRemedy(fmt.Errorf("%s: %w", what, err), "correct its permissions, or remount it")
+		return supervisor.WithRemedy(fmt.Errorf("%s: %w", what, err), "correct its permissions, or remount it")
 	}
-	if err := owner.CheckFreeSpace(dir, minFreeSpace); err != nil {
-		return emergency.WithRemedy(fmt.Errorf("%s: %w", what, err), "free some space")
+	if err := dbuser.CheckFreeSpace(dir, minFreeSpace); err != nil {
+		return supervisor.WithRemedy(fmt.Errorf("%s: %w", what, err), "free some space")
 	}
 	return nil
 }
@@ -124,10 +124,10 @@ func (e *Engine) checkDirectories(ctx context.Context) error {
 		return err
 	}
 	if err := e.checkDirectory("the data directory", e.cfg.DataDir); err != nil {
-		return fmt.Errorf("%w, and %w", err, emergency.ErrCannotStart)
+		return fmt.Errorf("%w, and %w", err, supervisor.ErrCannotStart)
 	}
 	if err := e.checkDirectory("the binary log", filepath.Dir(e.inst.Resolve(found["log"]))); err != nil {
-		return fmt.Errorf("%w, and %w", err, emergency.ErrCannotStart)
+		return fmt.Errorf("%w, and %w", err, supervisor.ErrCannotStart)
 	}
 	for dir := range strings.SplitSeq(found["tmp"], ":") {
 		dir = e.inst.Resolve(dir)
@@ -135,7 +135,7 @@ func (e *Engine) checkDirectories(ctx context.Context) error {
 			return err
 		}
 		if err := e.user.ProbeFileSystem(dir); err != nil { // Only large transactions use it.
-			return emergency.WithRemedy(fmt.Errorf("tmpdir: %w", err), "repair or remount its file system")
+			return supervisor.WithRemedy(fmt.Errorf("tmpdir: %w", err), "repair or remount its file system")
 		}
 	}
 	return nil

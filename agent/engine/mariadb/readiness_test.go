@@ -15,14 +15,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // awaitPairReady waits until no warning keeps the pair from being ready.
@@ -126,7 +126,7 @@ func TestBackupLock(t *testing.T) {
 	a.mustExec("insert into shop.t values (1, 'during')")
 	began := clock.Now()
 	b.awaitState("outlasts the limit for a stall", func(s engine.State) bool {
-		if strings.Contains(hold.JoinWarnings(s.Warnings), "long transaction") {
+		if strings.Contains(lease.JoinWarnings(s.Warnings), "long transaction") {
 			t.Fatalf("a lock counts as a long transaction: %+v", s)
 		}
 		return clock.Since(began) > applierStallTimeout+applierStallTimeout/4
@@ -340,7 +340,7 @@ func TestStalls(t *testing.T) {
 	a.mustRelease()
 
 	// Existing sessions keep working. For this agent, first the TCP address and then the socket become unreachable.
-	a.cfg.Listen = ports.For(t)
+	a.cfg.Listen = testenv.AddressFor(t)
 	a.restartAgent()
 	a.awaitState("is served over the socket", func(s engine.State) bool { return s.Role == engine.RolePrimary })
 	check(t, a.tryConnect(timeoutContext(t, eventTimeout)))
@@ -372,7 +372,7 @@ func TestMetaOnFullDisk(t *testing.T) {
 	}
 	check(t, h.inst.UpdateMeta(func(n *instance.Meta) { n.Binlog = h.inst.Path("bin") }))
 	h.notReady("storage_unusable", "full")
-	check(t, os.Rename(h.inst.Path(instance.MetaFile+safefile.SpareSuffix), h.inst.Path("taken")))
+	check(t, os.Rename(h.inst.Path(instance.MetaFile+filesys.SpareSuffix), h.inst.Path("taken")))
 	if h.inst.CheckMeta() == nil {
 		t.Error("the check passes without a spare")
 	}

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // crashWithCorruptBinlog kills a primary after some commits that its mirror lacks, and corrupts the first of them.
@@ -75,7 +75,7 @@ func TestIncompleteRecovery(t *testing.T) {
 			}
 			check(a.t, err)
 			staysClosed(a, b, mark)
-			if !fsutil.Exists(name) {
+			if !filesys.Exists(name) {
 				a.t.Errorf("%s was purged", name)
 			}
 			return a, b
@@ -87,7 +87,7 @@ func TestIncompleteRecovery(t *testing.T) {
 			staysClosed(a, b, mark)
 			limited := a.queryValue("select count(*) from information_schema.global_variables "+
 				"where variable_name = 'max_binlog_total_size'") == "1"
-			if purged := !fsutil.Exists(name); purged != limited {
+			if purged := !filesys.Exists(name); purged != limited {
 				a.t.Errorf("%s was purged: %t, want %t", name, purged, limited)
 			}
 			return a, b

@@ -9,8 +9,8 @@ import (
 	"log/slog"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // A mirror whose replication threads have stopped may have acknowledged commits in its relay log only, and START SLAVE

@@ -13,14 +13,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // The server purges a relay log file once its applier has moved on, even if a transaction that begins there is not

@@ -14,12 +14,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const (
@@ -306,7 +306,7 @@ func TestRelayLogIsPurged(t *testing.T) {
 		b.awaitState("purges its relay log", func(s engine.State) bool {
 			commit()
 			b.mustExec(statements...)
-			return !fsutil.Exists(lastClosed) || binlog.IsEmptied(lastClosed)
+			return !filesys.Exists(lastClosed) || binlog.IsEmptied(lastClosed)
 		})
 		if kept := b.inst.ReadMeta().RelayKept; kept <= binlog.FileNumber(lastClosed) {
 			t.Errorf("%s is purged, but the agent has only recorded files below %d as applied", lastClosed, kept)

@@ -7,23 +7,23 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
-func (e *Engine) newReleasePlan() *emergency.Plan[*process.Run] {
-	return emergency.NewPlan(emergency.Release,
-		emergency.Required("semi_sync_off",
+func (e *Engine) newReleasePlan() *supervisor.Plan[*process.Run] {
+	return supervisor.NewPlan(supervisor.Release,
+		supervisor.Required("semi_sync_off",
 			func(ctx context.Context, _ *process.Run) error {
 				if err := sqlconn.CheckConnected(ctx, e.adminConn); err != nil {
 					return err
 				}
 				return e.checkAllowed(ctx, trySemiSync)
 			}, e.stopHolding),
-		emergency.Deferred("record_alone", func(context.Context, *process.Run) error { return e.recordAlone() }),
+		supervisor.Deferred("record_alone", func(context.Context, *process.Run) error { return e.recordAlone() }),
 	)
 }
 

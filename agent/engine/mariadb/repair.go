@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/repair"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // Every failed attempt to resume goes to the ladder of package repair. MariaDB has no rung between resuming and
@@ -40,12 +40,12 @@ const stableUptime = 10 * time.Minute
 type incident struct {
 	// A damaged server may accept logins and even replicate before it aborts, as when InnoDB purges its undo logs. So
 	// exits have a ladder of their own, which a successful attempt does not reset.
-	exits, replication repair.Ladder
+	exits, replication supervisor.RepairLadder
 
 	run   *process.Run // the last that this agent has started, until its end has been judged
 	ready time.Time    // when run first accepted a session; zero if it has not
 
-	settings copies.StartSettings // A reset keeps them.
+	settings datadir.StartSettings // A reset keeps them.
 
 	fenced    atomic.Pointer[process.Run] // the last run that Fence has killed
 	crashLoop atomic.Pointer[crashLoop]
@@ -63,7 +63,7 @@ type crashLoop struct {
 
 // reset starts both ladders afresh.
 func (in *incident) reset() {
-	in.exits, in.replication, in.run = repair.Ladder{}, repair.Ladder{}, nil
+	in.exits, in.replication, in.run = supervisor.RepairLadder{}, supervisor.RepairLadder{}, nil
 	in.crashLoop.Store(nil)
 }
 
@@ -83,12 +83,12 @@ func (f *rejoin) follow(ctx context.Context) error {
 	err := f.resume(ctx)
 	switch {
 	case err == nil:
-		f.incident.replication = repair.Ladder{}
+		f.incident.replication = supervisor.RepairLadder{}
 		return nil
 	case ctx.Err() != nil, f.cloneFailed, errors.Is(err, engine.ErrForeign), errors.Is(err, engine.ErrKeepsCommits):
 		return err
 	case f.primarySilent:
-		f.incident.replication = repair.Ladder{}
+		f.incident.replication = supervisor.RepairLadder{}
 		return err
 	}
 	if errors.Is(err, sqlconn.ErrNotReady) { // The session may have noticed an exit before the watcher.
@@ -101,9 +101,9 @@ func (f *rejoin) follow(ctx context.Context) error {
 		ladder = &f.incident.exits
 	}
 	switch rung, advice := f.climb(ctx, ladder, err); rung {
-	case repair.Clone:
+	case supervisor.RepairClone:
 		return f.cloneAsRepair(ctx, err)
-	case repair.Operator:
+	case supervisor.RepairOperator:
 		return advice
 	default:
 		return err
@@ -128,7 +128,7 @@ func (f *rejoin) takeExit() error {
 	case hung && !ready.IsZero():
 		return &copyFault{error: errors.New("the server stopped responding soon after its start")}
 	}
-	in.exits = repair.Ladder{}
+	in.exits = supervisor.RepairLadder{}
 	in.crashLoop.Store(nil)
 	return nil
 }
@@ -141,9 +141,9 @@ func (f *rejoin) judgeLastExit(ctx context.Context) error {
 		return nil
 	}
 	switch rung, advice := f.climb(ctx, &f.incident.exits, exit); rung {
-	case repair.Clone:
+	case supervisor.RepairClone:
 		return exit
-	case repair.Operator:
+	case supervisor.RepairOperator:
 		f.incident.crashLoop.Store(&crashLoop{at: clock.Now(), err: advice})
 	default:
 	}
@@ -151,8 +151,8 @@ func (f *rejoin) judgeLastExit(ctx context.Context) error {
 }
 
 // climb records a failed attempt. advice is the error for the last rung.
-func (f *rejoin) climb(ctx context.Context, ladder *repair.Ladder, cause error) (_ repair.Rung, advice error) {
-	a := repair.Attempt{MayClone: f.cfg.Rejoin.AllowClone && f.cloneHistory().MayRepair()}
+func (f *rejoin) climb(ctx context.Context, ladder *supervisor.RepairLadder, cause error) (_ supervisor.RepairStep, advice error) {
+	a := supervisor.RepairAttempt{MayClone: f.cfg.Rejoin.AllowClone && f.cloneHistory().MayRepair()}
 	found, isFault := errors.AsType[*copyFault](cause)
 	if !isFault {
 		// The server has rejected one of the rejoin's statements, which it does if a system table is damaged.
@@ -168,10 +168,10 @@ func (f *rejoin) climb(ctx context.Context, ladder *repair.Ladder, cause error) 
 		}
 	}
 	if a.CopyAtFault && !a.MayClone {
-		cause = repair.ExplainNoClone(cause, f.cfg.Rejoin.AllowClone)
+		cause = supervisor.ExplainNoClone(cause, f.cfg.Rejoin.AllowClone)
 	}
 	if found.needsClone {
-		a.Needs = repair.Clone
+		a.Needs = supervisor.RepairClone
 	}
 	// A server that keeps crashing is of no use, whatever it applies meanwhile.
 	if ladder == &f.incident.replication && !found.inCatalog {

@@ -12,10 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/dial"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 // obstacleTimeout bounds findObstacle, whose trial server may have to allocate a large buffer pool.
@@ -37,7 +36,7 @@ func (f *rejoin) findObstacle(ctx context.Context, found *copyFault) error {
 	if err != nil {
 		return err
 	}
-	if err := f.inst.CheckCloneTarget(l); err != nil && !errors.Is(err, layout.ErrMountMoves) {
+	if err := f.inst.CheckCloneTarget(l); err != nil && !errors.Is(err, instance.ErrMountMoves) {
 		return err
 	}
 	for _, dir := range append(l.Dirs(), f.listOtherDirs(l.Options)...) {
@@ -123,7 +122,7 @@ func (f *rejoin) checkRunningHost(ctx context.Context, primary sqlconn.Requireme
 
 // checkAddresses fails unless a stopped server could listen. A trial server uses none of its addresses.
 func (f *rejoin) checkAddresses(ctx context.Context, options map[string]string) error {
-	if conn, err := dial.Context(ctx, "unix", f.cfg.Socket); err == nil {
+	if conn, err := socket.Dial(ctx, "unix", f.cfg.Socket); err == nil {
 		return errors.Join(fmt.Errorf("another process listens on %s", f.cfg.Socket), conn.Close())
 	}
 	host, port, _ := net.SplitHostPort(f.cfg.Listen) // Validate has checked the address.

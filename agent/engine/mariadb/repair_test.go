@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // repair calls Follow as an agent would, with the ladder's time running faster, until the standby has passed its check
@@ -38,7 +38,7 @@ func (h *host) repair(primary *host, peer engine.Peer) (clones int, err error) {
 				clones++
 			}
 		})
-		if errors.Is(err, engine.ErrNeedsClone) || errors.Is(err, repair.ErrBlocked) {
+		if errors.Is(err, engine.ErrNeedsClone) || errors.Is(err, supervisor.ErrRepairBlocked) {
 			return clones, err
 		}
 		if err == nil && h.passesCheck() {
@@ -132,12 +132,12 @@ func TestHostAtFault(t *testing.T) {
 	} {
 		b.addOption(option)
 		b.incident.reset()
-		b.mustAskOperator(a, repair.ErrBlocked, cause)
+		b.mustAskOperator(a, supervisor.ErrRepairBlocked, cause)
 		check(t, os.WriteFile(b.cfg.ConfigFile, options, 0o644))
 	}
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", b.cfg.Listen)
 	check(t, err)
-	b.mustAskOperator(a, repair.ErrBlocked, "address already in use")
+	b.mustAskOperator(a, supervisor.ErrRepairBlocked, "address already in use")
 	check(t, listener.Close())
 	if b.mustRepair(a) {
 		t.Error("cloned")

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/hang"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // TestReplicationTLSTakesEffect: a mirror does not keep an unencrypted connection once its agent is to use TLS.
@@ -52,7 +52,7 @@ func TestReplicationTLSTakesEffect(t *testing.T) {
 
 	// The server would read the file when it loses its primary. The probe must go on, or its last result would stand.
 	b.awaitPairReady()
-	restore := hang.File(t, file)
+	restore := testenv.HangFile(t, file)
 	b.notReady("promote_apply_relay_log", file+": the disk does not respond")
 	eventually(t, "the probe logs in", func() error { return b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()) })
 	restore()

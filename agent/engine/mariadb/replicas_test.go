@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // roster stands in for the agents of a pair with replicas.
@@ -55,7 +55,7 @@ func (r *roster) assignRoles(primary, mirror *host) {
 	t := engine.Topology{Pair: primary.asPeer().Pair, Epoch: r.epoch, Primary: primary.name, Mirror: mirror.name}
 	for _, h := range r.hosts {
 		t.Hosts = append(t.Hosts, engine.Host{
-			Peer: hold.Peer{Host: h.name, Instance: "db", ServiceAddress: h.Address()}, Delay: r.delays[h],
+			Peer: lease.Peer{Host: h.name, Instance: "db", ServiceAddress: h.Address()}, Delay: r.delays[h],
 		})
 	}
 	for _, h := range r.hosts {

@@ -6,9 +6,9 @@ import (
 	"context"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/unit"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/systemd"
 )
 
 var (
@@ -39,5 +39,5 @@ func (e *Engine) Retire(ctx context.Context, _ engine.Peer) (stopped bool, err e
 
 // OverrideUnits adapts the server's units, whose condition would skip the start in "systemctl restart mariadb".
 func (e *Engine) OverrideUnits(ctx context.Context, paired bool) error {
-	return unit.RefuseStarts(ctx, e.inst.UnitQuery(ctx), "MariaDB", paired)
+	return systemd.RefuseStarts(ctx, e.inst.UnitQuery(ctx), "MariaDB", paired)
 }

@@ -12,13 +12,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // A copy's position comes from its binlog. If only the data directory or only the binlog was reverted, or crash
@@ -148,7 +148,7 @@ func (e *Engine) saveBinlog(ctx context.Context) error {
 		return err
 	}
 	prefix := base
-	if fsutil.SameFile(filepath.Dir(base), e.cfg.DataDir) { // The server would take the directory for a database.
+	if filesys.SameFile(filepath.Dir(base), e.cfg.DataDir) { // The server would take the directory for a database.
 		prefix = e.cfg.DataDir + ".binlog"
 	}
 	dir := prefix + strings.TrimPrefix(e.siblingDirs().AsideName(), e.cfg.DataDir)

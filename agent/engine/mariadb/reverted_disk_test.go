@@ -10,8 +10,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
 )
 
 // TestStamps: no interrupted or torn write looks like a revert, and no later write hides one.
@@ -20,7 +19,7 @@ func TestStamps(t *testing.T) {
 	_, h := newHosts(t)
 	logs := h.makeDir("logs")
 	check(t, h.inst.UpdateMeta(func(n *instance.Meta) { n.Role, n.Binlog = instance.WasPrimary, logs+"/bin" }))
-	paths := [2]string{h.inst.Path(instance.MetaFile + ".stamp"), logs + "/bin" + layout.StampSuffix}
+	paths := [2]string{h.inst.Path(instance.MetaFile + ".stamp"), logs + "/bin" + instance.StampSuffix}
 	var versions [4][2][]byte // The first is torn.
 	for n := 1; n < len(versions); n++ {
 		check(t, h.inst.AdvanceStamps())
@@ -94,7 +93,7 @@ func TestLeftoverStamp(t *testing.T) {
 	a, b := newHosts(t)
 	base := a.makeDir("logs") + "/bin"
 	a.addOption("log_bin=" + base) // Without log_slave_updates, the adoption needs a restart.
-	leaveStamp := func() { check(t, os.WriteFile(base+layout.StampSuffix, []byte(`{"number":1}`), 0o644)) }
+	leaveStamp := func() { check(t, os.WriteFile(base+instance.StampSuffix, []byte(`{"number":1}`), 0o644)) }
 	a.startManually()
 	a.mustExec("reset master")
 	leaveStamp()

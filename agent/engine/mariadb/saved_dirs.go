@@ -13,14 +13,11 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/saved"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const (
@@ -118,18 +115,18 @@ func (s summary) describe() string {
 }
 
 // forStore returns the summary in the form that package saved writes. report is the summary to report with it.
-func (s summary) forStore(report summary) saved.Description {
+func (s summary) forStore(report summary) datadir.SavedDescription {
 	text, _ := json.Marshal(s) // Its fields can always be encoded.
-	return saved.Description{Summary: text, Report: report.divergence()}
+	return datadir.SavedDescription{Summary: text, Report: report.divergence()}
 }
 
-// parseSummary interprets a summary of any release; see [saved.Store].
-func parseSummary(text []byte) saved.Summary {
+// parseSummary interprets a summary of any release; see [datadir.SavedStore].
+func parseSummary(text []byte) datadir.SavedSummary {
 	var s summary
 	if json.Unmarshal(text, &s) != nil || s.Time == "" {
-		return saved.Summary{}
+		return datadir.SavedSummary{}
 	}
-	parsed := saved.Summary{Directory: s.Directory, Evidence: discard.Evidence{
+	parsed := datadir.SavedSummary{Directory: s.Directory, Evidence: datadir.Evidence{
 		NoUniqueCommits: s.Verified && !s.onlyCopy(),
 		Unacknowledged:  s.onlyCopy() && s.unacknowledged(),
 		NoSignOfLoss:    s.Replicated || !s.onlyCopy(),
@@ -143,10 +140,10 @@ func parseSummary(text []byte) saved.Summary {
 }
 
 // savedStore returns the store of the directories that rejoins save.
-func (e *Engine) savedStore() saved.Store {
-	return saved.Store{
+func (e *Engine) savedStore() datadir.SavedStore {
+	return datadir.SavedStore{
 		Place: e.siblingDirs(), Keep: e.cfg.Rejoin.KeepDiverged, Log: e.log, Parse: parseSummary,
-		Remove: layout.Layout{User: e.user}.Remove, Warning: warning.DivergedDataKept, ReviewFile: statementsFile,
+		Remove: instance.Layout{User: e.user}.Remove, Warning: warning.DivergedDataKept, ReviewFile: statementsFile,
 	}
 }
 
@@ -160,7 +157,7 @@ type savedDir struct {
 // isTailOf reports whether the directory holds just the transactions that s describes, and no tables.
 func (k savedDir) isTailOf(s summary) bool {
 	return k.known && k.From == s.From && k.To == s.To && k.Incomplete == s.Incomplete &&
-		!fsutil.Exists(filepath.Join(k.path, "mysql"))
+		!filesys.Exists(filepath.Join(k.path, "mysql"))
 }
 
 // listSavedDirs returns the full summaries, oldest first, with which a rejoin resumes an interrupted one.
@@ -175,7 +172,7 @@ func (e *Engine) listSavedDirs() ([]savedDir, error) {
 
 func readSavedDir(dir string) savedDir {
 	var s summary
-	text, err := os.ReadFile(filepath.Join(dir, saved.SummaryFile))
+	text, err := os.ReadFile(filepath.Join(dir, datadir.SummaryFile))
 	if err != nil || json.Unmarshal(text, &s) != nil || !parseSummary(text).Describes(dir) {
 		return savedDir{path: dir}
 	}
@@ -188,13 +185,13 @@ func readSavedDir(dir string) savedDir {
 func (e *Engine) moveOutdatedExport() error {
 	dir := e.siblingDirs().AsideName()
 	for _, name := range []string{statementsFile, receivedFile} {
-		if !fsutil.Exists(e.inst.Path(name)) {
+		if !filesys.Exists(e.inst.Path(name)) {
 			continue
 		}
-		if err := errors.Join(safefile.MkdirAll(dir), os.Lchown(dir, e.user.UID, e.user.GID)); err != nil {
+		if err := errors.Join(filesys.MkdirAll(dir), os.Lchown(dir, e.user.UID, e.user.GID)); err != nil {
 			return err
 		}
-		if err := copies.Rename(e.inst.Path(name), filepath.Join(dir, name)); err != nil {
+		if err := datadir.Rename(e.inst.Path(name), filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}
@@ -210,14 +207,14 @@ func (e *Engine) savedDirWarnings(ctx context.Context, sizeLimit uint64) ([]engi
 	store := e.savedStore()
 	dirs, err := store.List()
 	if base := e.inst.ReadMeta().Binlog; base != "" && base != e.cfg.DataDir { // See saveBinlog.
-		binlogs, errList := copies.Place{Dir: base}.Kept()
+		binlogs, errList := datadir.Place{Dir: base}.Kept()
 		for _, path := range binlogs {
-			dirs = append(dirs, saved.Dir{Path: path, Text: "holds a binlog that did not match the tables"})
+			dirs = append(dirs, datadir.SavedDir{Path: path, Text: "holds a binlog that did not match the tables"})
 		}
 		err = errors.Join(err, errList)
 	}
 	list := store.Warnings(dirs)
-	if large := saved.DescribeUnacknowledged(ctx, dirs, sizeLimit); large != "" {
+	if large := datadir.DescribeUnacknowledged(ctx, dirs, sizeLimit); large != "" {
 		list = append(list, warning.DivergedDataLarge.With(large, "move or delete the directories; the agent never does"))
 	}
 	return list, err

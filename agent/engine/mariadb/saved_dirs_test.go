@@ -8,37 +8,36 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
-	"github.com/witnessd/witnessd/agent/engine/internal/saved"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // TestPruneNeedsProof: only a verified, complete summary without client transactions allows deleting a directory.
 func TestPruneNeedsProof(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]discard.Verdict{
-		``:                    discard.SaveAndWarn,
-		`{}`:                  discard.SaveAndWarn,
-		`{"verified":true}`:   discard.SaveAndWarn,
-		`{"time":"t","transa`: discard.SaveAndWarn,
+	for text, want := range map[string]datadir.Verdict{
+		``:                    datadir.SaveAndWarn,
+		`{}`:                  datadir.SaveAndWarn,
+		`{"verified":true}`:   datadir.SaveAndWarn,
+		`{"time":"t","transa`: datadir.SaveAndWarn,
 
 		// As releases before 0.4.0 wrote them.
-		`{"time":"t","transactions":0}`:                                          discard.SaveAndNotify,
-		`{"time":"t","incomplete":"encrypted"}`:                                  discard.SaveAndWarn,
-		`{"time":"t","transactions":2,"acknowledged":false,"rows":{"shop.t":2}}`: discard.SaveAndWarn,
-		`{"time":"t","transactions":2,"rows":{"witness_agent.proof":1}}`:         discard.SaveAndWarn,
-		`{"time":"t","transactions":2,"rows":{"witness_agent.proof":2}}`:         discard.SaveAndNotify,
+		`{"time":"t","transactions":0}`:                                          datadir.SaveAndNotify,
+		`{"time":"t","incomplete":"encrypted"}`:                                  datadir.SaveAndWarn,
+		`{"time":"t","transactions":2,"acknowledged":false,"rows":{"shop.t":2}}`: datadir.SaveAndWarn,
+		`{"time":"t","transactions":2,"rows":{"witness_agent.proof":1}}`:         datadir.SaveAndWarn,
+		`{"time":"t","transactions":2,"rows":{"witness_agent.proof":2}}`:         datadir.SaveAndNotify,
 
 		// As 0.4.0 wrote them.
-		`{"time":"t","transactions":2,"client_transactions":0,"acknowledged":false}`:         discard.SaveAndNotify,
-		`{"time":"t","transactions":2,"client_transactions":1,"acknowledged":true}`:          discard.SaveAndWarn,
-		`{"time":"t","transactions":2,"client_transactions":1,"acknowledged":false}`:         discard.Save,
-		`{"time":"t","client_transactions":0,"acknowledged":false,"incomplete":"encrypted"}`: discard.Save,
+		`{"time":"t","transactions":2,"client_transactions":0,"acknowledged":false}`:         datadir.SaveAndNotify,
+		`{"time":"t","transactions":2,"client_transactions":1,"acknowledged":true}`:          datadir.SaveAndWarn,
+		`{"time":"t","transactions":2,"client_transactions":1,"acknowledged":false}`:         datadir.Save,
+		`{"time":"t","client_transactions":0,"acknowledged":false,"incomplete":"encrypted"}`: datadir.Save,
 
-		`{"time":"t","transactions":2,"client_transactions":0,"verified":true}`:                     discard.Delete,
-		`{"time":"t","client_transactions":0,"acknowledged":true,"incomplete":"x","verified":true}`: discard.SaveAndWarn,
-		`{"time":"t","client_transactions":1,"acknowledged":true,"verified":true}`:                  discard.SaveAndWarn,
-		`{"time":"t","client_transactions":1,"acknowledged":true,"replicated":true}`:                discard.SaveAndNotify,
+		`{"time":"t","transactions":2,"client_transactions":0,"verified":true}`:                     datadir.Delete,
+		`{"time":"t","client_transactions":0,"acknowledged":true,"incomplete":"x","verified":true}`: datadir.SaveAndWarn,
+		`{"time":"t","client_transactions":1,"acknowledged":true,"verified":true}`:                  datadir.SaveAndWarn,
+		`{"time":"t","client_transactions":1,"acknowledged":true,"replicated":true}`:                datadir.SaveAndNotify,
 	} {
 		if got := parseSummary([]byte(text)).Evidence.Verdict(); got != want {
 			t.Errorf("%s: verdict %d, want %d", text, got, want)
@@ -51,7 +50,7 @@ func TestSummaryOfAnotherDirectory(t *testing.T) {
 	dir := t.TempDir()
 	for writtenFor, want := range map[string]bool{dir: true, dir + "-before": false, "": false} {
 		text := summary{Time: "t", Directory: writtenFor}.forStore(summary{}).Summary
-		check(t, os.WriteFile(filepath.Join(dir, saved.SummaryFile), text, 0o600))
+		check(t, os.WriteFile(filepath.Join(dir, datadir.SummaryFile), text, 0o600))
 		if got := readSavedDir(dir); got.known != want {
 			t.Errorf("written for %q: %+v", writtenFor, got)
 		}
@@ -87,7 +86,7 @@ func (h *host) awaitSaved(words string, want engine.Severity) {
 // savedDirsNotice returns the warnings about saved directories as one line.
 func (h *host) savedDirsNotice() (string, error) {
 	list, err := h.savedDirWarnings(h.t.Context(), savedSizeLimit)
-	return hold.JoinWarnings(list), err
+	return lease.JoinWarnings(list), err
 }
 
 func (h *host) pruneSavedDirs() error { return h.savedStore().Prune() }

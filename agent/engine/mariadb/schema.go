@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
 )
 
 // The agent stores four things in the database: the system ID, which every copy shares, the rows for probe commits,

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // newLonePrimary returns a primary whose commits wait for an absent mirror.
@@ -126,8 +126,8 @@ func TestForeignReplica(t *testing.T) {
 	c.becomeMirror(a)
 	a.setPeer(b.asPeer())
 	got := a.awaitState("notices", func(s engine.State) bool { return s.Commits != engine.CommitsHeld })
-	if !strings.Contains(hold.JoinWarnings(got.Warnings), "only the mirror may") {
-		t.Errorf("warning %q", hold.JoinWarnings(got.Warnings))
+	if !strings.Contains(lease.JoinWarnings(got.Warnings), "only the mirror may") {
+		t.Errorf("warning %q", lease.JoinWarnings(got.Warnings))
 	}
 	if err := a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()); !errors.Is(err, errForeignReplica) {
 		t.Errorf("held despite a foreign replica: %v", err)

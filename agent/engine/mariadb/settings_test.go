@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
 )
 
 // TestBinlogExpires checks that a host without a replica of its own deletes expired binlog files. MariaDB 11.4 and

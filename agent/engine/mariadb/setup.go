@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/setup"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/setup"
 )
 
 // Find discovers the MariaDB servers on this host. Each configuration lacks only Advertise.

@@ -9,14 +9,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // read_only does not stop an account with READ_ONLY ADMIN, and no supported version has a setting that does. A standby
@@ -134,7 +132,7 @@ func (e *Engine) pollWriters(ctx context.Context, r *process.Run) (writers strin
 	if w.last.run != r.ID {
 		return "", false
 	}
-	return w.last.writers, clock.Since(w.last.began) <= timeouts.Scale(ctx, writersMaxAge)
+	return w.last.writers, clock.Since(w.last.began) <= engine.ScaleTimeout(ctx, writersMaxAge)
 }
 
 // findWriters is one check, and renews the last result if it still holds.
@@ -153,7 +151,7 @@ func (e *Engine) findWriters(ctx context.Context, r *process.Run, last writersRe
 		if err != nil {
 			return writersResult{err: err}
 		}
-		found.writers, found.readAt = textlist.JoinFew(writers), began
+		found.writers, found.readAt = engine.JoinFew(writers), began
 	}
 	found.began, found.took = began, clock.Since(began)
 	return found

@@ -20,17 +20,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/facts"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/hostdiff"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/priority"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
 // startServer starts the server read-only. With truncate, it removes uncommitted transactions from the binlog, which a
@@ -96,7 +96,7 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 	if err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill())
 	}
-	priority.Reset(cmd.Process.Pid)
+	proc.ResetPriority(cmd.Process.Pid)
 	e.logFrom.Store(began.Size())
 	e.watchRun(r)
 	e.log.InfoContext(ctx, "server started", slog.String("run", r.ID), slog.Bool("unfinished_commits_cut", truncate))
@@ -112,7 +112,7 @@ func (e *Engine) readHostSettings(options map[string]string) map[string]string {
 	for _, name := range []string{"file_key_management_filename", "file_key_management_filekey"} {
 		if path := strings.TrimPrefix(options[name], "FILE:"); path != "" {
 			path = e.inst.Resolve(path)
-			settings["the content of "+name], _ = facts.FileContent(os.DirFS(filepath.Dir(path)), filepath.Base(path), "")
+			settings["the content of "+name], _ = hostdiff.FileContent(os.DirFS(filepath.Dir(path)), filepath.Base(path), "")
 		}
 	}
 	return settings
@@ -146,7 +146,7 @@ func (e *Engine) serverCommand(ctx context.Context, set map[string]string, trunc
 	//nolint:noctx // The server outlives every context of the agent.
 	cmd := exec.Command(file, args...)
 	cmd.Dir, cmd.Env = e.cfg.DataDir, e.inst.Environment()
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.AwaitCredential(e.user), Setsid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: dbuser.AwaitCredential(e.user), Setsid: true}
 	return cmd, nil
 }
 
@@ -307,7 +307,7 @@ func (e *Engine) startAndAwait(ctx context.Context, truncate bool) (*process.Run
 	}
 	e.incident.run, e.incident.ready = r, time.Time{}
 	err = e.awaitReady(ctx, r)
-	if err == nil && !fsutil.Exists(last.File) { // It was purged for its size, so awaitReady could not check it.
+	if err == nil && !filesys.Exists(last.File) { // It was purged for its size, so awaitReady could not check it.
 		err = e.recordIfUnrecovered(ctx, last)
 	}
 	if err == nil {

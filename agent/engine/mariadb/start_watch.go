@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // errStartHangs means that a starting server neither accepts a session nor does any work.

@@ -14,11 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 var errStillThere = errors.New("the server process does not exit")
@@ -141,7 +140,7 @@ const quickQueryTimeout = time.Second
 
 // checkWaitingCommits reports whether a commit waits for the mirror or for disk space.
 func (e *Engine) checkWaitingCommits(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, quickQueryTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, quickQueryTimeout))
 	defer cancel()
 	all, err := e.adminConn.ProcessList(ctx)
 	return slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror) || hasSpaceWait(all), err

@@ -11,12 +11,11 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // A server whose disk is full or failing hangs, exits or fails its commits, and cannot be asked why. So the agent
@@ -38,7 +37,7 @@ func (e *Engine) observeStorage(ctx context.Context, state *engine.State) {
 		Start: e.tasks.Until(nil), Run: func(context.Context) error { return e.checkStorage() },
 	})
 	if status == background.Stale {
-		err = fmt.Errorf("its disk has not responded for %v", timeouts.Scale(ctx, storageCheckTimeout))
+		err = fmt.Errorf("its disk has not responded for %v", engine.ScaleTimeout(ctx, storageCheckTimeout))
 	}
 	if err != nil {
 		// A switchover stays allowed: it is the way off this disk.
@@ -65,10 +64,10 @@ func (e *Engine) checkStorage() error {
 
 // checkFreeSpace fails unless the data and binlog directories have the given number of bytes free.
 func (e *Engine) checkFreeSpace(bytes uint64) error {
-	if err := owner.CheckFreeSpace(e.cfg.DataDir, bytes); err != nil {
+	if err := dbuser.CheckFreeSpace(e.cfg.DataDir, bytes); err != nil {
 		return err
 	}
-	return owner.CheckFreeSpace(filepath.Dir(e.inst.Resolve(e.inst.ReadMeta().Binlog+".index")), bytes)
+	return dbuser.CheckFreeSpace(filepath.Dir(e.inst.Resolve(e.inst.ReadMeta().Binlog+".index")), bytes)
 }
 
 // checkOpens fails if a file exists and cannot be opened for writing. It writes nothing.

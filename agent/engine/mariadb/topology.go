@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/conf"
 )
 
 var _ engine.Replicator = (*Engine)(nil)

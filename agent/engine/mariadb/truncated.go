@@ -11,13 +11,12 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
 	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // The truncation of a crashed primary's binlog also removes acknowledged commits that InnoDB had not flushed yet. The
@@ -35,7 +34,7 @@ const (
 // copyBinlogEnd writes truncatedFile. The binlog must not be truncated if it fails.
 func (f *rejoin) copyBinlogEnd() error {
 	name := f.inst.Path(truncatedFile)
-	if fsutil.Exists(name) {
+	if filesys.Exists(name) {
 		return nil // An earlier attempt may have truncated the binlog already.
 	}
 	files, errList := binlog.Files(f.inst.ReadMeta().Binlog)
@@ -52,19 +51,19 @@ func (f *rejoin) copyBinlogEnd() error {
 	if err := os.RemoveAll(partial); err != nil {
 		return err
 	}
-	if err := owner.CheckFreeSpace(f.cfg.DataDir, resumeFreeSpace+last.Measure(sqlconn.Schema).Bytes); err != nil {
+	if err := dbuser.CheckFreeSpace(f.cfg.DataDir, resumeFreeSpace+last.Measure(sqlconn.Schema).Bytes); err != nil {
 		return fmt.Errorf("%w; free some space", err)
 	}
 	if err := f.writeSaved(partial, func(out *os.File) error { return binlog.Extract(out, last) }); err != nil {
 		return errors.Join(err, os.RemoveAll(partial))
 	}
-	return copies.Rename(partial, name)
+	return datadir.Rename(partial, name)
 }
 
 // addTruncated extends the transactions of a relay log by those in dir's truncatedFile that known lacks.
 func addTruncated(dir string, received binlog.Missing, known binlog.History) (binlog.Missing, error) {
 	name := filepath.Join(dir, truncatedFile)
-	if !fsutil.Exists(name) {
+	if !filesys.Exists(name) {
 		return received, nil
 	}
 	m, err := binlog.FindReceived([]string{name}, known)
@@ -86,7 +85,7 @@ func addTruncated(dir string, received binlog.Missing, known binlog.History) (bi
 // releaseTruncated deletes truncatedFile, after it has saved and reported the transactions that the primary lacks.
 func (f *rejoin) releaseTruncated(ctx context.Context, primary binlog.History) error {
 	name := f.inst.Path(truncatedFile)
-	if !fsutil.Exists(name) {
+	if !filesys.Exists(name) {
 		return nil
 	}
 	var u unique
@@ -94,7 +93,7 @@ func (f *rejoin) releaseTruncated(ctx context.Context, primary binlog.History) e
 	if u.incomplete != nil || u.clients().Commits > 0 {
 		f.reportDiverged() // What this rejoin has saved before is in another directory.
 		f.saved = summary{}
-		if _, err := f.saveUnique(ctx, u, discard.SaveAndWarn); err != nil {
+		if _, err := f.saveUnique(ctx, u, datadir.SaveAndWarn); err != nil {
 			return err
 		}
 		f.reportDiverged()
@@ -106,7 +105,7 @@ func (f *rejoin) releaseTruncated(ctx context.Context, primary binlog.History) e
 // saveTruncated is releaseTruncated for a new primary. A failure does not stop the promotion; the next rejoin retries.
 func (e *Engine) saveTruncated(ctx context.Context) {
 	name := e.inst.Path(truncatedFile)
-	if !fsutil.Exists(name) {
+	if !filesys.Exists(name) {
 		return
 	}
 	defer e.setStep("")

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // TestTruncatedCommits checks that a commit which both hosts had is not erased by the former primary's rejoin.
@@ -92,7 +92,7 @@ func TestTruncatedCommits(t *testing.T) {
 		a, b := truncate(t)
 		a.becomeMirror(b)
 		awaitSameRows(t, b, a)
-		if fsutil.Exists(a.inst.Path(truncatedFile)) {
+		if filesys.Exists(a.inst.Path(truncatedFile)) {
 			t.Error("the copy is still there")
 		}
 		if notice, err := a.savedDirsNotice(); err != nil || notice != "" {
@@ -114,7 +114,7 @@ func TestNoTruncationWithoutCopy(t *testing.T) {
 	check(t, unix.Mount("tmpfs", obstacle, "tmpfs", 0, "size=4k")) // Not even root can remove a mount point.
 	unmount := sync.OnceFunc(func() { check(t, unix.Unmount(obstacle, 0)) })
 	defer unmount()
-	a.mustAskOperator(b, repair.ErrBlocked, "copy the end of the binlog")
+	a.mustAskOperator(b, supervisor.ErrRepairBlocked, "copy the end of the binlog")
 	if a.lastRun().Alive() || a.inst.ReadMeta().Behind {
 		t.Error("the rollback has begun")
 	}

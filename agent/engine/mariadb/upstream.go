@@ -10,11 +10,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // upstream is the state that the primary reported.
@@ -37,7 +36,7 @@ func (u upstream) tables() binlog.History {
 // but perhaps a start of its applier.
 func (f *rejoin) isReceiving(ctx context.Context) (at sqlconn.ReplicaStatus, _ bool, err error) {
 	f.wantsReconnect.Store(false) // This call decides.
-	quick, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, quickQueryTimeout))
+	quick, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, quickQueryTimeout))
 	defer cancel()
 	at, err = f.adminConn.ReplicaStatus(quick)
 	if errors.Is(err, sqlconn.ErrNotReady) || errors.Is(err, context.DeadlineExceeded) {

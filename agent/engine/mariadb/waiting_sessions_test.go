@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/sqlconn"
 )
 
 // TestWaitingSessions lists the commits that wait behind another one, whatever their statement, and no reader.

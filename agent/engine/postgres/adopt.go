@@ -12,15 +12,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // A server that is already running when it joins a pair is adopted without a restart. The agent controls it through
@@ -64,7 +62,7 @@ func (e *Engine) forgetAdopted() {
 	if e.adoptedRun() != nil {
 		return
 	}
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return // The directory was moved or deleted, so the file has no effect.
 	}
@@ -74,7 +72,7 @@ func (e *Engine) forgetAdopted() {
 	}
 }
 
-func (e *Engine) dropAdopted(files *owner.Files) error {
+func (e *Engine) dropAdopted(files *dbuser.Files) error {
 	if !files.Has(postmaster.AdoptedFile) {
 		return nil
 	}
@@ -83,7 +81,7 @@ func (e *Engine) dropAdopted(files *owner.Files) error {
 			return err
 		}
 	}
-	return errors.Join(files.Remove(postmaster.AdoptedFile+safefile.SpareSuffix), files.Remove(postmaster.AdoptedFile))
+	return errors.Join(files.Remove(postmaster.AdoptedFile+filesys.SpareSuffix), files.Remove(postmaster.AdoptedFile))
 }
 
 // adoptOrStart returns the server to promote: a running primary if it can be adopted, otherwise one that the agent
@@ -91,8 +89,8 @@ func (e *Engine) dropAdopted(files *owner.Files) error {
 func (e *Engine) adoptOrStart(ctx context.Context) (*postmaster.Run, error) {
 	r, err := e.currentRun()
 	// The agent's own mirror must be promoted even if its restart gate is damaged.
-	if ours := r != nil && r.Governed() && fsutil.Exists(e.inst.Path(pgconf.StandbySignal)); err == nil && !ours {
-		err = managers.CheckTakeover(e.inst)
+	if ours := r != nil && r.Governed() && filesys.Exists(e.inst.Path(pgconf.StandbySignal)); err == nil && !ours {
+		err = checks.CheckTakeover(e.inst)
 	}
 	if err != nil {
 		return nil, err
@@ -278,7 +276,7 @@ func (e *Engine) cacheAdoptedSettings(ctx context.Context, r *postmaster.Run) (e
 // writeAdopted writes the settings for the adopted run's next reload. It adds those of the agent's defaults
 // and configured "settings" that need no restart (cacheAdoptedSettings).
 func (e *Engine) writeAdopted(r *postmaster.Run, s pgconf.RunSettings) error {
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}
@@ -304,7 +302,7 @@ func (e *Engine) checkAdopted(ctx context.Context, r *postmaster.Run) error {
 	}
 	switch {
 	case len(rows) > 0 && rows[0].Text(1) == pgconf.HeldForNobody &&
-		fsutil.SameFile(rows[0].Text(0), e.inst.Path(pgconf.RestFile)):
+		filesys.SameFile(rows[0].Text(0), e.inst.Path(pgconf.RestFile)):
 		return fmt.Errorf("%w: %s", errHidden, r.AdoptedPath())
 	case len(rows) == 0 || rows[0].Text(0) != r.AdoptedPath():
 		where := "nowhere"
@@ -337,7 +335,7 @@ func (e *Engine) checkRestartable(ctx context.Context, r *postmaster.Run) error 
 	if err != nil {
 		return err
 	}
-	if !fsutil.SameFile(dir, e.cfg.DataDir) {
+	if !filesys.SameFile(dir, e.cfg.DataDir) {
 		return fmt.Errorf("%s sets data_directory = %s, but the agent's data_dir is %s; make them the same",
 			e.inst.AdminFile(), dir, e.cfg.DataDir)
 	}

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/postgrestest"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // debian is a cluster created and run by Debian's tools, with a typical administrator's configuration.
@@ -43,7 +43,7 @@ func newDebian(t *testing.T, base, name string, settings string, initArgs ...str
 	d.etc = filepath.Join("/etc/postgresql", d.version, d.cluster)
 	dir := filepath.Join(base, name)
 	check(t, postgrestest.OwnDir(dir, "postgres"))
-	listen := ports.For(t)
+	listen := testenv.AddressFor(t)
 	_, port, _ := strings.Cut(listen, ":")
 	t.Cleanup(func() {
 		if out, err := exec.Command("pg_dropcluster", d.version, d.cluster).CombinedOutput(); err != nil {

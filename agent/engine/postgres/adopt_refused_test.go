@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // readGateFiles returns the restart gate's files in the data directory, with their contents.
@@ -122,7 +122,7 @@ func TestAdoptInterrupted(t *testing.T) {
 	}
 	sameFiles(t, before, readFiles(t, a.etc))
 	sameFiles(t, gate, a.readGateFiles())
-	if r.Governed() || fsutil.Exists(a.inst.Path(pgconf.AgentDir)) {
+	if r.Governed() || filesys.Exists(a.inst.Path(pgconf.AgentDir)) {
 		t.Error("it counts as adopted, or something is left in the data directory")
 	}
 	a.assertUnchanged(first, func() { a.ctl(t, "reload") })
@@ -182,7 +182,7 @@ func TestAdoptLockOrder(t *testing.T) {
 	a.startedByHand()
 	a.becomePrimary(b)
 	a.forgetAdopted()
-	if !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
+	if !filesys.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 		t.Error("the settings of the adopted run were removed")
 	}
 	a.gating.Lock() // As removeGate does.
@@ -195,7 +195,7 @@ func TestAdoptLockOrder(t *testing.T) {
 	time.Sleep(300 * time.Millisecond) // Give it time to block.
 	asked := make(chan error, 1)
 	go func() {
-		files, err := owner.Open(a.Engine.cfg.DataDir, a.user)
+		files, err := dbuser.Open(a.Engine.cfg.DataDir, a.user)
 		if err != nil {
 			asked <- err
 			return

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
 )
 
 // TestAdoptStandby checks that a standby that was set up by hand joins without a restart if it can, and is then as safe

@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // TestAdoptDebian adopts a Debian cluster under load, without a restart or a change to the administrator's files.
@@ -65,7 +65,7 @@ func TestAdoptDebian(t *testing.T) {
 			l.awaitMore(t)
 
 			a.fence()
-			if len(a.serverProcesses()) != 0 || fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
+			if len(a.serverProcesses()) != 0 || filesys.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 				t.Error("the fenced server or its settings still exist")
 			}
 			a.awaitPostmasterReaped()
@@ -144,7 +144,7 @@ func TestAdoptedRestart(t *testing.T) {
 	}
 	check(t, a.Engine.Close())
 	a.byHand("-w", "-m", "fast", "-o", a.handOptions(), "restart")
-	if !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
+	if !filesys.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 		t.Fatal("adopted.conf was removed too early, so the test proves nothing")
 	}
 	a.byHand("-w", "promote")
@@ -156,7 +156,7 @@ func TestAdoptedRestart(t *testing.T) {
 
 	a.openEngine()
 	a.awaitState("the finished run's file is removed", func(engine.State) bool {
-		return !fsutil.Exists(a.inst.Path(postmaster.AdoptedFile))
+		return !filesys.Exists(a.inst.Path(postmaster.AdoptedFile))
 	})
 	a.becomePrimary(b)
 	if got := a.observeState(); got.Commits != engine.CommitsHeld {
@@ -164,7 +164,7 @@ func TestAdoptedRestart(t *testing.T) {
 	}
 	a.crashServer()
 	eventually(t, "the file of the dead run removed", func() error {
-		if fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
+		if filesys.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 			return errors.New("it still exists")
 		}
 		return nil
@@ -196,7 +196,7 @@ func TestUnfit(t *testing.T) {
 		"changed, not restarted": {settings: "max_wal_senders = 1", later: "max_wal_senders = 5"},
 		"no senders":             {settings: "max_wal_senders = 1", wantErr: "max_wal_senders is 1"},
 		"no slots":               {settings: "max_replication_slots = 0", wantErr: "max_replication_slots is 0"},
-		"another port":           {change: func(c *Config) { c.Listen = ports.For(t) }},
+		"another port":           {change: func(c *Config) { c.Listen = testenv.AddressFor(t) }},
 		"another address":        {settings: "listen_addresses = '127.0.0.2'"},
 		"broken":                 {later: "work_mem = 'many", wantErr: "would not start again"},
 		"alter system":           {sql: "alter system set synchronous_standby_names = 'x'", wantErr: "ALTER SYSTEM RESET"},
@@ -228,7 +228,7 @@ func TestUnfit(t *testing.T) {
 				t.Errorf("%v", err)
 			case way.wantErr != "" && (got.Run != first.Run || got.Role != engine.RolePrimary):
 				t.Errorf("not left as it was: %+v", got)
-			case way.wantErr != "" && (fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) ||
+			case way.wantErr != "" && (filesys.Exists(a.inst.Path(pgconf.StandbySignal)) ||
 				readFiles(t, a.cfg.DataDir)["postgresql.conf"] != before+way.later+"\n"):
 				t.Error("files were changed despite the refusal")
 			}
@@ -248,7 +248,7 @@ func TestAdoptOverridden(t *testing.T) {
 	if err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer()); err == nil {
 		t.Error("promoted although the agent's settings have no effect")
 	}
-	if fsutil.Exists(a.inst.Path(postmaster.AdoptedFile)) {
+	if filesys.Exists(a.inst.Path(postmaster.AdoptedFile)) {
 		t.Error("the adopted file was left behind")
 	}
 }
@@ -272,7 +272,7 @@ func TestLetGoAdopted(t *testing.T) {
 		return nil
 	})
 	sameFiles(t, before, readFiles(t, a.etc))
-	if fsutil.Exists(a.inst.Path(pgconf.AgentDir)) || fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) {
+	if filesys.Exists(a.inst.Path(pgconf.AgentDir)) || filesys.Exists(a.inst.Path(pgconf.StandbySignal)) {
 		t.Error("agent files are left in the data directory")
 	}
 	a.ctl(t, "restart")

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // TestReadOnly checks that default_transaction_read_only raises a warning until it is reset.
@@ -35,7 +35,7 @@ func TestReadOnly(t *testing.T) {
 func TestOtherUpstream(t *testing.T) {
 	startLongTest(t)
 	a, b := newPair(t)
-	_, port, _ := strings.Cut(ports.For(t), ":") // An unused port.
+	_, port, _ := strings.Cut(testenv.AddressFor(t), ":") // An unused port.
 	for _, h := range []*host{a, b} {
 		c := h.newClient()
 		c.mustExec("alter system set primary_conninfo = 'host=127.0.0.1 port=" + port + "'")

@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/agent/engine/postgres/archive"
+	"github.com/witnessd/witnessd/agent/engine/postgres/slots"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // withStrictArchive gives the hosts a shared archive that never overwrites, as in PostgreSQL's manual, and no
@@ -56,9 +56,9 @@ func (h *host) awaitArchive(names ...string) {
 	h.t.Helper()
 	for _, name := range names {
 		h.awaitState("has archived "+name, func(engine.State) bool {
-			isSettled := fsutil.Exists(h.inst.Path("pg_wal/archive_status/"+name+".done")) ||
-				!fsutil.Exists(h.inst.Path("pg_wal/"+name))
-			return isSettled && fsutil.Exists(h.inst.Path("../../archive/"+name))
+			isSettled := filesys.Exists(h.inst.Path("pg_wal/archive_status/"+name+".done")) ||
+				!filesys.Exists(h.inst.Path("pg_wal/"+name))
+			return isSettled && filesys.Exists(h.inst.Path("../../archive/"+name))
 		})
 	}
 }
@@ -76,7 +76,7 @@ func TestFailoverLeavesNoArchiveGap(t *testing.T) {
 	duplicate, between, lastDuplicate := a.completeSegment(), a.completeSegment(), a.completeSegment()
 	first, second := a.completeSegment(), a.completeSegment()
 	b.recycleWAL(a)
-	if fsutil.Exists(b.inst.Path("pg_wal/"+old)) || !fsutil.Exists(b.inst.Path("pg_wal/"+duplicate)) {
+	if filesys.Exists(b.inst.Path("pg_wal/"+old)) || !filesys.Exists(b.inst.Path("pg_wal/"+duplicate)) {
 		t.Fatalf("the mirror must have removed %s and kept %s", old, duplicate)
 	}
 	a.runShell("cd pg_wal && cp " + duplicate + " " + between + " " + lastDuplicate + " ../../../archive/")
@@ -143,7 +143,7 @@ func TestSwitchoverArchivesNoDuplicate(t *testing.T) {
 	check(t, err)
 	b.becomePrimary(a)
 	b.maintainArchive()
-	if fsutil.Exists(b.inst.Path("pg_wal/archive_status/" + last + ".done")) {
+	if filesys.Exists(b.inst.Path("pg_wal/archive_status/" + last + ".done")) {
 		t.Fatalf("%s counts as archived before the former primary has said so", last)
 	}
 	a.rejoin(b)
@@ -165,7 +165,7 @@ func TestDuplicateDoesNotBlockArchiver(t *testing.T) {
 	b.recycleWAL(a)
 	check(t, os.Remove(status+unmarked+".done"))
 	b.maintainArchive()
-	if !fsutil.Exists(status + unmarked + ".done") {
+	if !filesys.Exists(status + unmarked + ".done") {
 		t.Errorf("the standby has not marked %s as archived", unmarked)
 	}
 

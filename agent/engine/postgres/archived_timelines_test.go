@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // archivedPair returns a pair whose hosts restore from one archive.
@@ -50,7 +50,7 @@ func TestTakenTimelineCut(t *testing.T) {
 	check(t, b.runExclusive(timeoutContext(t, eventTimeout), "promote", func(ctx context.Context) error {
 		return b.archived.Reserve(ctx, func() (uint64, error) { return 2, nil }, 0)
 	}))
-	if !fsutil.Exists(b.inst.Path("pg_wal/00000003.history")) {
+	if !filesys.Exists(b.inst.Path("pg_wal/00000003.history")) {
 		t.Fatal("the promotion did not start")
 	}
 	b.crashServer()

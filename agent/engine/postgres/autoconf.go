@@ -12,17 +12,17 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
 )
 
 // stripRecoverySettings removes recovery settings from postgresql.auto.conf. pg_basebackup -R writes a primary_conninfo
 // there, which may not point to the pair's primary. Backup tools write recovery targets, which a start without the
 // agent would obey. The server must be stopped, because ALTER SYSTEM writes the same file.
 func (e *Engine) stripRecoverySettings(ctx context.Context) error {
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}

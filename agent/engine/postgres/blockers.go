@@ -12,11 +12,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // A promotion completes only after all received WAL is replayed. A query on the standby can block replay for 30 s, or

@@ -9,16 +9,16 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/canceled"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // canceledWaits runs the counter beside the health checks, which must not wait for the log's disk.
 type canceledWaits struct {
-	canceled.Counter
+	walreport.CancelCounter
 	busy   atomic.Bool
 	failed atomic.Bool // the last save failed; logged once
 }
@@ -37,7 +37,7 @@ func (e *Engine) observeCanceledWaits(ctx context.Context, r *postmaster.Run, at
 	case state.Refused != "":
 		update = w.Suspend
 	default:
-		s := canceled.Sample{
+		s := walreport.CancelSample{
 			Run: r.ID, PID: r.PID, At: at, Released: state.Commits == engine.CommitsAlone,
 			Flushed: pgwal.LSN(state.Position.Offset), Confirmed: pgwal.LSN(state.Mirror.Confirmed.Offset),
 		}
@@ -77,16 +77,16 @@ func (e *Engine) loadTranslations(ctx context.Context, r *postmaster.Run) {
 // watchLogSettings tells the counter whether the server logs canceled waits. It returns no warnings, but runs as a
 // warning source because it reads the configuration files.
 func (e *Engine) watchLogSettings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
-	if why, err := canceled.FindSuppression(ctx, ask, r.PID); err == nil { // A rejoin checks again.
+	if why, err := walreport.FindCancelSuppression(ctx, ask, r.PID); err == nil { // A rejoin checks again.
 		e.canceled.SetSuppression(why)
 	}
 	return nil
 }
 
 // countCanceledWaits returns the canceled waits in the WAL after common. r is the former primary, now a standby.
-func (e *Engine) countCanceledWaits(ctx context.Context, r *postmaster.Run, common pgwal.LSN) canceled.Tally {
+func (e *Engine) countCanceledWaits(ctx context.Context, r *postmaster.Run, common pgwal.LSN) walreport.CancelTally {
 	tally := e.canceled.After(common)
-	if why, err := canceled.FindSuppression(ctx, e.checkConn.Bind(r), r.PID); err != nil {
+	if why, err := walreport.FindCancelSuppression(ctx, e.checkConn.Bind(r), r.PID); err != nil {
 		tally.Unknown = err.Error()
 	} else if why != "" {
 		tally.Unknown = why

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/internal/repair"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/archive"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // awaitConsistent waits until the standby accepts connections, for as long as it makes progress.
@@ -44,7 +44,7 @@ func (f *follower) awaitConsistent(ctx context.Context, r *postmaster.Run) error
 		}
 		if !sample.MovedSince(before) {
 			if sample.Receives && !sample.Busy { // It has replayed all that the primary has.
-				err = cmp.Or(f.checkOwnWAL(ctx, repair.Resume), err)
+				err = cmp.Or(f.checkOwnWAL(ctx, supervisor.RepairResume), err)
 			}
 			return fmt.Errorf("%w; %v; its log ends with: %s", err, sample, f.lastLog())
 		}
@@ -69,7 +69,7 @@ func (f *follower) awaitOwnWAL(ctx context.Context, r *postmaster.Run) error {
 		sample := f.sampleReplay()
 		if !isRead && sample.Recovers && !sample.Busy && !sample.Receives {
 			isRead = true
-			if err := f.checkOwnWAL(ctx, repair.Recover); err != nil {
+			if err := f.checkOwnWAL(ctx, supervisor.RepairRecover); err != nil {
 				return err
 			}
 		}
@@ -82,7 +82,7 @@ func (f *follower) awaitOwnWAL(ctx context.Context, r *postmaster.Run) error {
 }
 
 // checkOwnWAL returns a copyFault if the WAL files show that the standby cannot become consistent with them.
-func (f *follower) checkOwnWAL(ctx context.Context, needs repair.Rung) error {
+func (f *follower) checkOwnWAL(ctx context.Context, needs supervisor.RepairStep) error {
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (f *follower) findStuckReplay(ctx context.Context, r *postmaster.Run) error
 	if err != nil {
 		return err
 	}
-	return copyFault{error: fmt.Errorf("the server cannot read its WAL after %v", at), needs: repair.Recover, replayed: at}
+	return copyFault{error: fmt.Errorf("the server cannot read its WAL after %v", at), needs: supervisor.RepairRecover, replayed: at}
 }
 
 // segmentRemoved reports whether the primary has removed a WAL segment that this standby needs to become consistent.

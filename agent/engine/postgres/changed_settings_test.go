@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // TestChangedSettingNotCloned lowers a limit that only recovery checks. Once it is restored, damage is cloned again.
@@ -28,7 +28,7 @@ func TestChangedSettingNotCloned(t *testing.T) {
 	b.editConfig().Settings = map[string]string{"log_destination": "", limit: "4"}
 	b.observeState() // The agent needs one to call Follow.
 	clones, err := b.climbLadder(a)
-	if clones != 0 || !errors.Is(err, repair.ErrBlocked) || !strings.Contains(err.Error(), limit+" changed") ||
+	if clones != 0 || !errors.Is(err, supervisor.ErrRepairBlocked) || !strings.Contains(err.Error(), limit+" changed") ||
 		!strings.Contains(err.Error(), "pair reclone") {
 		t.Fatalf("%d clones, and then %v", clones, err)
 	}

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // A checkpoint takes as long as the dirty buffers and the disk require, so none has a time limit here. Each shows its
@@ -81,7 +81,7 @@ func (e *Engine) writeCheckpoints(
 	if peer.OnCheckpoint != nil {
 		meter := newCheckpointMeter(e.sampleCheckpointer)
 		meter.measure(ctx)
-		defer peer.OnCheckpoint(task.Checkpoint{})
+		defer peer.OnCheckpoint(protocol.TaskCheckpoint{})
 		defer repeatUntilStopped(ctx, checkpointReportInterval, func(ctx context.Context) {
 			peer.OnCheckpoint(meter.measure(ctx))
 		})()
@@ -119,13 +119,13 @@ func newCheckpointMeter(sample checkpointSampler) *checkpointMeter {
 }
 
 // measure takes a sample. The first is the baseline. A checkpointer that cannot be sampled does not advance.
-func (m *checkpointMeter) measure(ctx context.Context) task.Checkpoint {
+func (m *checkpointMeter) measure(ctx context.Context) protocol.TaskCheckpoint {
 	const noticeableStall = 5 * time.Second
 	s, err := m.sample(ctx)
 	now := clock.Now()
 	elapsed := now.Sub(m.began).Round(time.Second)
 	if err != nil {
-		return task.Checkpoint{Advances: m.advances, Detail: fmt.Sprintf("running for %v", elapsed)}
+		return protocol.TaskCheckpoint{Advances: m.advances, Detail: fmt.Sprintf("running for %v", elapsed)}
 	}
 	if s.MovedSince(m.last) {
 		m.written, m.advances, m.advancedAt = m.written+s.Written-m.last.Written, m.advances+1, now
@@ -135,7 +135,7 @@ func (m *checkpointMeter) measure(ctx context.Context) task.Checkpoint {
 	if stalled := now.Sub(m.advancedAt); stalled >= noticeableStall {
 		detail += fmt.Sprintf(", no progress for %v", stalled.Round(time.Second))
 	}
-	return task.Checkpoint{Advances: m.advances, Detail: detail}
+	return protocol.TaskCheckpoint{Advances: m.advances, Detail: detail}
 }
 
 func (e *Engine) sampleCheckpointer(context.Context) (postmaster.Checkpointer, error) {

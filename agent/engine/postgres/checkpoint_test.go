@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // suspendCheckpointer returns a function that lets it continue.
@@ -65,9 +65,9 @@ func TestStuckCheckpointIsCanceled(t *testing.T) {
 	a.suspendCheckpointer()
 	ctx, cancel := context.WithCancel(timeoutContext(t, eventTimeout))
 	defer cancel()
-	var reports []task.Checkpoint
+	var reports []protocol.TaskCheckpoint
 	peer := b.asPeer()
-	peer.OnCheckpoint = func(c task.Checkpoint) {
+	peer.OnCheckpoint = func(c protocol.TaskCheckpoint) {
 		if reports = append(reports, c); len(reports) == 3 {
 			cancel()
 		}

@@ -12,19 +12,19 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/archive"
+	"github.com/witnessd/witnessd/agent/engine/postgres/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // clonePrimary restores or takes a base backup beside the data directory, which stays untouched until the copy is
@@ -43,7 +43,7 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	mayRestore := f.cfg.Rejoin.CloneCommand != "" && !f.cloneHistory().Tried()
 	began, step := clock.Now(), "clone"
 	var layout cloneLayout
-	err := f.cloneHistory().Replace(ctx, why, copies.Source{
+	err := f.cloneHistory().Replace(ctx, why, datadir.Source{
 		Remove: f.removeClone,
 		Reserve: func(ctx context.Context) (err error) {
 			layout, err = f.reserveSpace(ctx)
@@ -135,7 +135,7 @@ func (f *follower) reserveSpace(ctx context.Context) (cloneLayout, error) {
 func (e *Engine) checkStopped() error {
 	r, err := e.currentRun()
 	if r != nil {
-		return copies.StartedError(r.PID)
+		return datadir.StartedError(r.PID)
 	}
 	return err
 }
@@ -151,7 +151,7 @@ func (f *follower) prepareClone(ctx context.Context, dir, step string, s cloneLa
 	if err := f.repairOwn(dir); err != nil {
 		return err
 	}
-	if former := f.formerDir(); fsutil.Exists(former) {
+	if former := f.formerDir(); filesys.Exists(former) {
 		if err := hostfiles.CopyDatabaseAttributes(ctx, former, dir, f.user); err != nil {
 			f.log.WarnContext(ctx, "the clone lacks some attributes of the old files", slog.Any("error", err))
 		}
@@ -281,13 +281,13 @@ func (f *follower) removeBackup(dir, wal string, s cloneLayout) error {
 // stillFits compares the size that pg_basebackup reports with the free space, if the size was unknown before.
 func (f *follower) stillFits(p engine.Progress, s cloneLayout) error {
 	s.size = p.Total
-	lacks, err := fsutil.FindShortage(s.requiredSpace(filepath.Dir(f.cfg.DataDir)), true)
+	lacks, err := filesys.FindShortage(s.requiredSpace(filepath.Dir(f.cfg.DataDir)), true)
 	if err != nil || lacks == nil {
 		return err
 	}
 	if need := lacks.Need - p.Done; need > lacks.Free {
 		return fmt.Errorf("%w: it needs another %s in %s, but only %s are free; free some space",
-			copies.ErrNoSpace, engine.Bytes(need),
+			datadir.ErrNoSpace, engine.Bytes(need),
 			lacks.Dir, engine.Bytes(lacks.Free))
 	}
 	return nil
@@ -296,7 +296,7 @@ func (f *follower) stillFits(p engine.Progress, s cloneLayout) error {
 // prepareCopy prepares a new data directory before it can be started. It installs the restart gate, marks the directory
 // as not yet consistent, restores this host's configuration and removes the partner's run.conf.
 func (f *follower) prepareCopy(dir, step string) error {
-	files, err := owner.Open(dir, f.user)
+	files, err := dbuser.Open(dir, f.user)
 	if err != nil {
 		return err
 	}
@@ -329,15 +329,15 @@ func (f *follower) saveDataDirs(ctx context.Context) error {
 	}
 	if archive.IsDiscarded(f.inst) { // Saving it would prune the directory that it has replaced.
 		unused := f.cfg.DataDir + instance.CloningSuffix
-		if err := errors.Join(copies.Rename(f.cfg.DataDir, unused), f.removeClone(unused)); err != nil {
+		if err := errors.Join(datadir.Rename(f.cfg.DataDir, unused), f.removeClone(unused)); err != nil {
 			return err
 		}
 	}
-	empty, err := fsutil.EmptyDir(f.cfg.DataDir)
+	empty, err := filesys.EmptyDir(f.cfg.DataDir)
 	switch {
 	case err != nil, empty:
 		return err
-	case fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)):
+	case filesys.Exists(f.inst.Path(pgconf.IncompleteFile)):
 		return f.saveUnfinished(ctx, f.cfg.DataDir)
 	default:
 		return f.saveDatabase(ctx)
@@ -347,7 +347,7 @@ func (f *follower) saveDataDirs(ctx context.Context) error {
 // finishSwap completes a swap that a crash interrupted after the data directory was moved away and before the clone or
 // rewound directory took its place.
 func (e *Engine) finishSwap() error {
-	empty, err := fsutil.EmptyDir(e.cfg.DataDir)
+	empty, err := filesys.EmptyDir(e.cfg.DataDir)
 	if err != nil || !empty {
 		return err
 	}
@@ -355,15 +355,15 @@ func (e *Engine) finishSwap() error {
 		// Written last.
 		e.cfg.DataDir + instance.ClonedSuffix, filepath.Join(e.cfg.DataDir+instance.RewindingSuffix, pgconf.IncompleteFile),
 	} {
-		if fsutil.Exists(whole) {
+		if filesys.Exists(whole) {
 			e.log.Info("completing an interrupted swap of the data directory")
-			return copies.Rename(strings.TrimSuffix(whole, "/"+pgconf.IncompleteFile), e.cfg.DataDir)
+			return datadir.Rename(strings.TrimSuffix(whole, "/"+pgconf.IncompleteFile), e.cfg.DataDir)
 		}
 	}
 	return nil
 }
 
 // cloneHistory returns the record of clones from this primary.
-func (f *follower) cloneHistory() copies.Clones {
-	return copies.Clones{Place: f.inst.Beside(), Primary: f.peer.Host, Log: f.log, IsRepair: f.isRepair}
+func (f *follower) cloneHistory() datadir.Clones {
+	return datadir.Clones{Place: f.inst.Beside(), Primary: f.peer.Host, Log: f.log, IsRepair: f.isRepair}
 }

@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // TestSlowRestore checks that a slow or hung restore_command does not keep a standby from streaming.
@@ -109,7 +109,7 @@ func TestStartRefused(t *testing.T) {
 	if now, err := os.ReadFile(b.inst.Path("postgresql.conf")); err != nil || !strings.Contains(string(now), "# b's own") {
 		t.Errorf("the correction is gone: %v", err)
 	}
-	if fsutil.Exists(b.cfg.DataDir + ".clones") {
+	if filesys.Exists(b.cfg.DataDir + ".clones") {
 		t.Error("the clone history still exists")
 	}
 
@@ -136,7 +136,7 @@ func TestOnlyCopy(t *testing.T) {
 			var draft engine.Divergence
 			peer := b.asPeer()
 			peer.OnSaving = func(d engine.Divergence) {
-				if d.Commits != 0 && fsutil.Exists(a.cfg.DataDir) {
+				if d.Commits != 0 && filesys.Exists(a.cfg.DataDir) {
 					draft = d
 				}
 			}
@@ -184,7 +184,7 @@ func TestStaleRewindKept(t *testing.T) {
 		t.Fatalf("rejoined by %q", steps)
 	}
 	kept := a.savedDirs()
-	if len(kept) != 2 || !fsutil.Exists(filepath.Join(kept[0], "only-here")) {
+	if len(kept) != 2 || !filesys.Exists(filepath.Join(kept[0], "only-here")) {
 		t.Errorf("kept %v, want the interrupted rewind and the diverged data", kept)
 	}
 }

@@ -1,6 +1,6 @@
 package postgres
 
-import "github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+import "github.com/witnessd/witnessd/agent/engine/postgres/instance"
 
 // Config is the postgres section of an agent's configuration.
 type Config = instance.Config

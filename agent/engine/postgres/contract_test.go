@@ -5,8 +5,8 @@ package postgres
 import (
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/enginetest"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/enginetest"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 func TestContract(t *testing.T) {

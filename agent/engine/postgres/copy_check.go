@@ -12,16 +12,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/copycheck"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/repair"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/postgres/copycheck"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/agent/warning"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Every run of a standby's server is checked, because every repair and every crash ends in a new run. The check runs in
@@ -90,7 +89,7 @@ func (e *Engine) runCopyCheck(ctx context.Context, r *postmaster.Run) copycheck.
 		c.before.CompareAndSwap(before, nil)
 		c.isSaved = true
 		if file != "" && result.Obstacle == nil {
-			err = safefile.Replace(file, []byte(r.ID), false)
+			err = filesys.Replace(file, []byte(r.ID), false)
 		}
 	case result.Damage != nil, result.Denied != nil:
 		if c.isSaved {
@@ -122,7 +121,7 @@ func (e *Engine) stopCopyCheck() {
 // takeInventory lists the files of a stopped copy. An earlier list stays, because a failed start replays WAL too.
 func (e *Engine) takeInventory(ctx context.Context) {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
-	isRestored := c.Backup || fsutil.Exists(e.inst.Path("backup_label")) // pg_control does not describe a backup's files.
+	isRestored := c.Backup || filesys.Exists(e.inst.Path("backup_label")) // pg_control does not describe a backup's files.
 	switch {
 	case isRestored: // An operator may have replaced the copy that an earlier list describes.
 		e.copyCheck.before.Store(nil)
@@ -191,7 +190,7 @@ func (f *follower) awaitCopyCheck(ctx context.Context, r *postmaster.Run) error 
 // rewrites pg_control, but would only hide a lost file.
 func newDamageFault(damage error) error {
 	if errors.Is(damage, copycheck.ErrLostFile) {
-		return copyFault{error: damage, needs: repair.Clone}
+		return copyFault{error: damage, needs: supervisor.RepairClone}
 	}
-	return copyFault{error: damage, needs: repair.Recover}
+	return copyFault{error: damage, needs: supervisor.RepairRecover}
 }

@@ -18,13 +18,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Until its first checkpoint, a promoted server's pg_control keeps the promotion LSN as its minimum recovery point.
@@ -119,7 +119,7 @@ func (e *Engine) checkPagesDropped(ctx context.Context, c pgwal.Control, log str
 	}
 	size := pgwal.LSN(c.SegmentSize)
 	since := pgwal.Span{Timeline: c.MinRecovery.Timeline, Begin: c.MinRecovery.At, End: c.MinRecovery.At/size*size + size}
-	for fsutil.Exists(e.inst.Path("pg_wal/" + pgwal.SegmentName(since.Timeline, since.End, c.SegmentSize))) {
+	for filesys.Exists(e.inst.Path("pg_wal/" + pgwal.SegmentName(since.Timeline, since.End, c.SegmentSize))) {
 		since.End += size
 	}
 	args := append([]string{"--rmgr=Transaction", "--rmgr=Storage", "--rmgr=Database"},
@@ -135,7 +135,7 @@ func (e *Engine) checkPagesDropped(ctx context.Context, c pgwal.Control, log str
 // recoverSingleUser runs crash recovery as a primary without accepting clients. A manual start in the meantime would be
 // a primary, but rest.conf holds its commits.
 func (e *Engine) recoverSingleUser(ctx context.Context) error {
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return fmt.Errorf("recover the killed primary: %w", err)
 	}

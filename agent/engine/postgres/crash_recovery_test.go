@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // crashBeforeCheckpoint switches over from a to b, removes the pages of a table that b's WAL refers to, and kills b
@@ -80,7 +80,7 @@ func TestCrashBeforeFirstCheckpoint(t *testing.T) {
 				b.lastRun().BeganRecovery.Store(false) // A busy host can miss it.
 				_, err := b.startStandby(timeoutContext(t, eventTimeout), pgconf.RunSettings{})
 				check(t, err)
-				if fsutil.Exists(b.earlyCrashFile()) {
+				if filesys.Exists(b.earlyCrashFile()) {
 					t.Error("the next start has not recovered the data")
 				}
 				b.becomePrimary(a)
@@ -121,7 +121,7 @@ func TestEarlyCrashAcrossAgentRestart(t *testing.T) {
 				draft := b.earlyCrashFile() + ".new"
 				check(t, os.Symlink("/dev/full", draft))
 				b.failToStart()
-				if fsutil.Exists(b.earlyCrashFile()) {
+				if filesys.Exists(b.earlyCrashFile()) {
 					t.Fatal("the record was written")
 				}
 				check(t, os.Remove(draft))
@@ -134,7 +134,7 @@ func TestEarlyCrashAcrossAgentRestart(t *testing.T) {
 			b.restartEngine()
 			b.becomePrimary(a)
 			b.awaitRows("2")
-			if fsutil.Exists(b.earlyCrashFile()) {
+			if filesys.Exists(b.earlyCrashFile()) {
 				t.Error("the record has outlived the recovery")
 			}
 		})
@@ -169,7 +169,7 @@ func TestStaleEarlyCrash(t *testing.T) {
 		control := standby
 		c.change(&control)
 		h.updateEarlyCrash(control)
-		if known, stored := h.earlyCrash != (earlyCrash{}), fsutil.Exists(h.earlyCrashFile()); known != c.kept ||
+		if known, stored := h.earlyCrash != (earlyCrash{}), filesys.Exists(h.earlyCrashFile()); known != c.kept ||
 			stored != c.kept {
 			t.Errorf("%s: known %v, stored %v, want %v", name, known, stored, c.kept)
 		}
@@ -214,7 +214,7 @@ func TestLostPagesNotRecovered(t *testing.T) {
 	if clones, err := b.climbLadder(a); clones != 1 || err != nil {
 		t.Fatalf("%d clones, and then %v", clones, err)
 	}
-	if kept := b.savedDirs(); len(kept) != 1 || !fsutil.Exists(filepath.Join(kept[0], "PG_VERSION")) {
+	if kept := b.savedDirs(); len(kept) != 1 || !filesys.Exists(filepath.Join(kept[0], "PG_VERSION")) {
 		t.Errorf("kept %v", kept)
 	}
 }

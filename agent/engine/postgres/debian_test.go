@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
 )
 
 // listedStatus returns the cluster's status in pg_lsclusters.

@@ -9,14 +9,14 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
 )
 
 // decideDiscard returns what may happen to diverged WAL (rule R28). s is its summary, or nil if it was not read.
-func (f *follower) decideDiscard(lost walreport.Divergence, s *walreport.Summary) (discard.Verdict, error) {
-	evidence := discard.Evidence{
+func (f *follower) decideDiscard(lost walreport.Divergence, s *walreport.Summary) (datadir.Verdict, error) {
+	evidence := datadir.Evidence{
 		Own: lost.Own.Lineage(f.systemID, true),
 		// Only the common part, because the primary may have other WAL on an identical timeline. Offset 0 means unknown.
 		Primary:   lost.Own.UpTo(max(1, lost.Common.At)).Lineage(f.systemID, true),
@@ -28,7 +28,7 @@ func (f *follower) decideDiscard(lost walreport.Divergence, s *walreport.Summary
 		evidence.NoUniqueCommits = s.Incomplete == "" && !s.HasCommits()
 		evidence.Unacknowledged, evidence.Replicated = lost.AllWaited(*s), lost.Replicated
 	}
-	return discard.Decide(f.peer, evidence)
+	return datadir.Decide(f.peer, evidence)
 }
 
 // checkDiscard returns ErrKeepsCommits if the data directory must stay as it is. It precedes every rewind and clone.
@@ -90,8 +90,8 @@ func (f *follower) checkTruncation(replayed pgwal.Point) error {
 	if err != nil {
 		return err
 	}
-	verdict, err := discard.Decide(f.peer, discard.Evidence{NoUniqueCommits: !follows})
-	if err == nil && verdict != discard.Delete {
+	verdict, err := datadir.Decide(f.peer, datadir.Evidence{NoUniqueCommits: !follows})
+	if err == nil && verdict != datadir.Delete {
 		return errors.New("more WAL has arrived since the comparison with the primary")
 	}
 	return err

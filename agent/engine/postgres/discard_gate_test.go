@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // TestKeepsCommits opens a primary on an older disk. Its mirror gives up nothing until an operator asks for it.
@@ -25,7 +25,7 @@ func TestKeepsCommits(t *testing.T) {
 	a, b, mark := revertPrimary(t)
 	a.becomePrimary(b)
 	b.awaitState("has fetched the history of a timeline that it cannot follow", func(engine.State) bool {
-		return fsutil.Exists(b.inst.Path("pg_wal/00000003.history"))
+		return filesys.Exists(b.inst.Path("pg_wal/00000003.history"))
 	})
 	var reported []engine.Divergence
 	peer := a.asPeer()

@@ -18,14 +18,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/saved"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 func (f *follower) newSummary(what walreport.Divergence) walreport.Summary {
@@ -44,9 +42,9 @@ func (f *follower) saveTail(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if verdict != discard.Delete {
+	if verdict != datadir.Delete {
 		s.Directory = f.inst.Beside().AsideName()
-		if err := f.savedStore().Extract(f.peer, s.Directory, func(dir string) (saved.Description, error) {
+		if err := f.savedStore().Extract(f.peer, s.Directory, func(dir string) (datadir.SavedDescription, error) {
 			return s.Describe(f.lost.TailText(f.inst.BinDir())), f.copyTail(ctx, dir, *f.lost)
 		}); err != nil {
 			return fmt.Errorf("save the WAL of %d committed transactions that only this host has: %w", s.Committed, err)
@@ -58,13 +56,13 @@ func (f *follower) saveTail(ctx context.Context) error {
 
 // saveDir moves a directory aside with its tablespaces. describe examines it there.
 func (f *follower) saveDir(
-	ctx context.Context, dir string, estimate engine.Divergence, describe func(aside string) saved.Description,
+	ctx context.Context, dir string, estimate engine.Divergence, describe func(aside string) datadir.SavedDescription,
 ) error {
 	aside := f.inst.Beside().AsideName()
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
 	estimate.SavedIn = aside
-	_, err := f.savedStore().Move(f.peer, dir, aside, estimate, func() saved.Description {
-		if !fsutil.Exists(f.inst.Path("PG_VERSION")) { // Otherwise the data directory may share them.
+	_, err := f.savedStore().Move(f.peer, dir, aside, estimate, func() datadir.SavedDescription {
+		if !filesys.Exists(f.inst.Path("PG_VERSION")) { // Otherwise the data directory may share them.
 			f.moveTablespacesAside(ctx, aside)
 		}
 		return describe(aside)
@@ -76,15 +74,15 @@ func (f *follower) saveDir(
 // primary. Only an interrupted rewind of the current data is expendable, because that began after the WAL was compared
 // with the primary's and the diverged part was saved.
 func (f *follower) saveUnfinished(ctx context.Context, dir string) error {
-	if empty, err := fsutil.EmptyDir(dir); err != nil || empty {
+	if empty, err := filesys.EmptyDir(dir); err != nil || empty {
 		return err
 	}
 	s := f.newSummary(walreport.Divergence{Own: pgwal.History{{}}})
-	s.Verified = dir != f.cfg.DataDir && !fsutil.Exists(f.inst.Path("PG_VERSION"))
+	s.Verified = dir != f.cfg.DataDir && !filesys.Exists(f.inst.Path("PG_VERSION"))
 	if !s.Verified {
 		s.MarkIncomplete("the WAL of an unfinished clone or rewind could not be compared with the primary's")
 	}
-	return f.saveDir(ctx, dir, engine.Divergence{}, func(aside string) saved.Description {
+	return f.saveDir(ctx, dir, engine.Divergence{}, func(aside string) datadir.SavedDescription {
 		s.Directory = aside
 		f.recordDiscarded(ctx, "clone", s)
 		return s.Describe(walreport.WholeText)
@@ -95,10 +93,10 @@ func (f *follower) saveUnfinished(ctx context.Context, dir string) error {
 func (f *follower) saveDatabase(ctx context.Context) error {
 	estimate := engine.Divergence{Commits: -1}
 	if !f.canCountCommits() {
-		return f.saveDir(ctx, f.cfg.DataDir, estimate, func(aside string) saved.Description {
+		return f.saveDir(ctx, f.cfg.DataDir, estimate, func(aside string) datadir.SavedDescription {
 			f.log.WarnContext(ctx, "the replaced data directory is saved; it may hold transactions that the primary lacks",
 				slog.String("directory", aside))
-			return saved.Description{Report: engine.Divergence{Commits: -1, SavedIn: aside}}
+			return datadir.SavedDescription{Report: engine.Divergence{Commits: -1, SavedIn: aside}}
 		})
 	}
 	known := cmp.Or(f.lost, f.lostInFiles)
@@ -106,7 +104,7 @@ func (f *follower) saveDatabase(ctx context.Context) error {
 	if !known.Diverged {
 		estimate.Commits = 0
 	}
-	return f.saveDir(ctx, f.cfg.DataDir, estimate, func(aside string) saved.Description {
+	return f.saveDir(ctx, f.cfg.DataDir, estimate, func(aside string) datadir.SavedDescription {
 		return f.summarizeReplaced(ctx, aside, *known).Describe(walreport.WholeText)
 	})
 }
@@ -140,7 +138,7 @@ func (f *follower) summarizeReplaced(ctx context.Context, dir string, what walre
 // judgeTail lists the transactions in the diverged WAL, and returns what may happen to them.
 func (f *follower) judgeTail(
 	ctx context.Context, wal string, what walreport.Divergence, s *walreport.Summary,
-) (discard.Verdict, error) {
+) (datadir.Verdict, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, walreport.DumpTimeout,
 		fmt.Errorf("it took more than %v", walreport.DumpTimeout))
 	defer cancel()
@@ -156,8 +154,8 @@ func (f *follower) judgeTail(
 	}
 	dump.Fill(s)
 	verdict, err := f.decideDiscard(what, s)
-	s.Unacknowledged = verdict == discard.Save || verdict == discard.Delete && what.AllWaited(*s)
-	s.NoSignOfLoss = verdict != discard.SaveAndWarn
+	s.Unacknowledged = verdict == datadir.Save || verdict == datadir.Delete && what.AllWaited(*s)
+	s.NoSignOfLoss = verdict != datadir.SaveAndWarn
 	if s.CanceledWaits = what.Canceled.Count; what.WaitingLimit > 0 { // Otherwise commits may not have waited at all.
 		s.CanceledUnknown = what.Canceled.Unknown
 	}
@@ -171,7 +169,7 @@ func (f *follower) copyTail(ctx context.Context, dir string, what walreport.Dive
 	if err := errors.Join(os.Mkdir(wal, 0o700), os.Lchown(wal, f.user.UID, f.user.GID)); err != nil {
 		return err
 	}
-	free, err := fsutil.FreeSpace(dir)
+	free, err := filesys.FreeSpace(dir)
 	if err != nil {
 		return err
 	}
@@ -197,7 +195,7 @@ func (f *follower) copyTail(ctx context.Context, dir string, what walreport.Dive
 			}
 		}
 	}
-	return safefile.SyncDir(wal)
+	return filesys.SyncDir(wal)
 }
 
 func (f *follower) copyOne(to, from string) error {

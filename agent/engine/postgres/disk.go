@@ -12,14 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const (
@@ -55,11 +55,11 @@ func (e *Engine) checkStorage(ctx context.Context, a *attempt) error {
 	if err := e.user.CheckWritable(paths...); err != nil {
 		return err
 	}
-	spaces := fsutil.Subdirectories(e.inst.Path("pg_tblspc"), "")
-	paths = slices.Concat(spaces, fsutil.Subdirectories(e.inst.Path("base"), ""))
+	spaces := filesys.Subdirectories(e.inst.Path("pg_tblspc"), "")
+	paths = slices.Concat(spaces, filesys.Subdirectories(e.inst.Path("base"), ""))
 	for _, space := range spaces {
-		for _, version := range fsutil.Subdirectories(space, "PG_"+e.inst.Major()+"_") {
-			paths = append(append(paths, version), fsutil.Subdirectories(version, "")...)
+		for _, version := range filesys.Subdirectories(space, "PG_"+e.inst.Major()+"_") {
+			paths = append(append(paths, version), filesys.Subdirectories(version, "")...)
 		}
 	}
 	timeline, errTimeline := strconv.ParseUint(rows[0].Text(1), 10, 32)
@@ -70,11 +70,11 @@ func (e *Engine) checkStorage(ctx context.Context, a *attempt) error {
 	if err := e.user.CheckWritableIfExists(paths...); err != nil {
 		return err
 	}
-	if err := owner.CheckFreeSpace(e.inst.Path("pg_wal"), 2*segmentSize); err != nil {
+	if err := dbuser.CheckFreeSpace(e.inst.Path("pg_wal"), 2*segmentSize); err != nil {
 		return err
 	}
 	for _, dir := range append(spaces, e.cfg.DataDir) {
-		if err := owner.CheckFreeSpace(dir, minDataRoom); err != nil && fsutil.Exists(dir) {
+		if err := dbuser.CheckFreeSpace(dir, minDataRoom); err != nil && filesys.Exists(dir) {
 			return err
 		}
 	}
@@ -85,11 +85,11 @@ func (e *Engine) checkStorage(ctx context.Context, a *attempt) error {
 // check, because they are fixed on the server's command line (RecoverySettings).
 func (e *Engine) checkEndRecovery(ctx context.Context, a *attempt) error {
 	if err := e.checkStorage(ctx, a); err != nil {
-		return emergency.WithRemedy(err, storageRemedy)
+		return supervisor.WithRemedy(err, storageRemedy)
 	}
-	for _, link := range fsutil.Subdirectories(e.inst.Path("pg_tblspc"), "") {
+	for _, link := range filesys.Subdirectories(e.inst.Path("pg_tblspc"), "") {
 		if err := e.checkTablespace(link); err != nil {
-			return emergency.WithRemedy(err, "repair or remount the tablespace's file system")
+			return supervisor.WithRemedy(err, "repair or remount the tablespace's file system")
 		}
 	}
 	if err := e.loginFiles.CheckPromotion(ctx); err != nil {
@@ -105,7 +105,7 @@ func (e *Engine) checkTablespace(link string) error {
 	}
 	return e.user.Do(func() error { // NFS may deny root the access.
 		// Even an empty tablespace has a subdirectory for the version. Without its link, it has just been dropped.
-		versions := fsutil.Subdirectories(link, "PG_"+e.inst.Major()+"_")
+		versions := filesys.Subdirectories(link, "PG_"+e.inst.Major()+"_")
 		if target := instance.LinkTarget(link); len(versions) == 0 && target != "" {
 			return fmt.Errorf("the files of the tablespace at %s are missing", target)
 		}

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestFailedTablespace: replay never touches an idle tablespace, but a promotion does.

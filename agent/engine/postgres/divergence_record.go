@@ -10,10 +10,10 @@ import (
 	"log/slog"
 	"os"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // divergenceRecord is where a standby that keeps commits has diverged. If both hosts have written the same timeline,
@@ -32,7 +32,7 @@ func (f *follower) saveDivergence(lost *walreport.Divergence) error {
 	if err != nil || f.divergenceFile() == "" {
 		return err
 	}
-	return safefile.Replace(f.divergenceFile(), text, true)
+	return filesys.Replace(f.divergenceFile(), text, true)
 }
 
 // loadDivergence extends lost to the recorded point. If the record is unusable, the replaced directory is still kept;
@@ -56,7 +56,7 @@ func (f *follower) removeDivergence(ctx context.Context) {
 	if !f.hasDivergenceRecord() {
 		return
 	}
-	if err := safefile.Remove(f.divergenceFile()); err != nil {
+	if err := filesys.Remove(f.divergenceFile()); err != nil {
 		f.log.WarnContext(ctx, "could not remove the record of an earlier divergence", slog.Any("error", err))
 	}
 }

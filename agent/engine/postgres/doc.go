@@ -30,7 +30,7 @@
 // # TLS
 //
 // A server without TLS gets it from the agent (server_tls.go). Connections to a partner accept only the certificate
-// that its agent has sent (internal/instance/pins.go), and a streaming standby reconnects when that changes its
+// that its agent has sent (instance/pins.go), and a streaming standby reconnects when that changes its
 // parameters (receiver_tls.go).
 //
 // # Layout

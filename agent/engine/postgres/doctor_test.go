@@ -13,11 +13,11 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/agent/engine/postgres/doctor"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // runDoctor runs the doctor for a host.
@@ -76,7 +76,7 @@ func TestDoctorFinds(t *testing.T) {
 	a.startedByHand("wal_log_hints = on")
 	a.mustExec("checkpoint")
 	onlyGood(t, a.runDoctor(b.cfg.Listen), "partner")
-	if fsutil.Exists(a.inst.Path(pgconf.AgentDir)) || fsutil.Exists(a.inst.Path(pgconf.StandbySignal)) {
+	if filesys.Exists(a.inst.Path(pgconf.AgentDir)) || filesys.Exists(a.inst.Path(pgconf.StandbySignal)) {
 		t.Error("the doctor has changed something")
 	}
 	role := a.cfg.ReplicationUser
@@ -221,7 +221,7 @@ func TestDoctorFix(t *testing.T) {
 
 	would := a.applyFixes(partner, true)
 	sameFiles(t, before, readFiles(t, a.etc))
-	if fsutil.Exists(a.cfg.ReplicationPassfile) {
+	if filesys.Exists(a.cfg.ReplicationPassfile) {
 		t.Error("a dry run created the password file")
 	}
 	did := a.applyFixes(partner, false)
@@ -396,6 +396,6 @@ func TestDoctorPartner(t *testing.T) {
 		return nil
 	})
 	wantGrade(t, b.runDoctor(a.cfg.Listen), "space for a clone", engine.Good)
-	wantGrade(t, b.runDoctor(ports.For(t)), "partner", engine.Weak)
+	wantGrade(t, b.runDoctor(testenv.AddressFor(t)), "partner", engine.Weak)
 	wantGrade(t, a.runDoctor("256.1.1.1:5432"), "pg_hba.conf", engine.Bad)
 }

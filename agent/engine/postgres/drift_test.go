@@ -15,10 +15,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/engine/postgres/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // debianPair returns a primary and its mirror with their configuration in /etc, as pg_createcluster makes them. prepare
@@ -83,7 +83,7 @@ func TestHostsDiffer(t *testing.T) {
 	}
 	none := func(all []engine.Warning) bool { return len(all) == 0 }
 	await("the rules are copied", func(all []engine.Warning) bool {
-		return none(all) && !fsutil.Exists(b.inst.Path(drift.NewMirrorFile))
+		return none(all) && !filesys.Exists(b.inst.Path(drift.NewMirrorFile))
 	})
 	conn, err := pgconn.Connect(timeoutContext(t, eventTimeout), "postgres://shop@"+b.cfg.Listen+"/postgres")
 	check(t, err)
@@ -158,7 +158,7 @@ func TestHostsDiffer(t *testing.T) {
 			for _, w := range all {
 				codes = append(codes, w.Code)
 			}
-			return strings.Join(codes, " ") == way.codes && strings.Contains(hold.JoinWarnings(all), way.want)
+			return strings.Join(codes, " ") == way.codes && strings.Contains(lease.JoinWarnings(all), way.want)
 		})
 		if w := found[0]; w.CommandHost != b.name ||
 			(w.Severity == engine.SeverityCritical) != (w.Code == "clients_locked_out") {
@@ -175,11 +175,11 @@ func TestHostsDiffer(t *testing.T) {
 	check(t, appendText(a.etc+"/pg_hba.conf",
 		"host app app 12.0.0.0/8 ldap ldapserver=l ldapbasedn=d ldapbinddn=b ldapbindpasswd=hunter2\n"))
 	a.ctl(t, "reload")
-	reported := hold.JoinWarnings(await("restart and secrets", func(all []engine.Warning) bool {
+	reported := lease.JoinWarnings(await("restart and secrets", func(all []engine.Warning) bool {
 		return len(all) == 3 && !slices.ContainsFunc([]string{
 			"a needs a server restart to apply max_files_per_process (mend: witnessctl pair restart sales)",
 			"app.key is not the same", "; copy line 1", "ldapbindpasswd=",
-		}, func(want string) bool { return !strings.Contains(hold.JoinWarnings(all), want) })
+		}, func(want string) bool { return !strings.Contains(lease.JoinWarnings(all), want) })
 	}))
 	if strings.Contains(reported+string(a.Description()), "hunter2") {
 		t.Errorf("a secret leaves its host: %s", a.Description())

@@ -6,8 +6,7 @@ import (
 	"context"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drilltable"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
 )
 
 var _ engine.Driller = (*Engine)(nil)
@@ -21,7 +20,7 @@ func (e *Engine) OpenDrill(ctx context.Context, drill string) error {
 	if r == nil {
 		return sqlconn.ErrNotReady
 	}
-	conn, err := e.inst.DialLocal(ctx, r, drilltable.ApplicationName, nil)
+	conn, err := e.inst.DialLocal(ctx, r, ApplicationName, nil)
 	if err != nil {
 		return err
 	}
@@ -29,10 +28,10 @@ func (e *Engine) OpenDrill(ctx context.Context, drill string) error {
 	// No primary key, so that duplicates are visible. The writer starts once the table exists, after the checkpoint.
 	role := sqlconn.QuoteName(e.cfg.ReplicationUser)
 	for _, sql := range []string{
-		"drop schema if exists " + drilltable.Schema + " cascade", drilltable.CheckpointSQL,
-		"create schema " + drilltable.Schema + " authorization " + role,
-		"create table " + drilltable.TableName(drill) + " (n bigint not null)",
-		"alter table " + drilltable.TableName(drill) + " owner to " + role,
+		"drop schema if exists " + drillSchema + " cascade", drillCheckpointSQL,
+		"create schema " + drillSchema + " authorization " + role,
+		"create table " + drillTableName(drill) + " (n bigint not null)",
+		"alter table " + drillTableName(drill) + " owner to " + role,
 	} {
 		if _, err := sqlconn.Query(ctx, conn, sql); err != nil {
 			return err
@@ -43,5 +42,5 @@ func (e *Engine) OpenDrill(ctx context.Context, drill string) error {
 
 // DrillAt returns a client for the drill's table at an address.
 func (e *Engine) DrillAt(address, drill string) engine.DrillTable {
-	return &drilltable.Client{Inst: e.inst, Address: address, Table: drilltable.TableName(drill)}
+	return &drillClient{Inst: e.inst, Address: address, Table: drillTableName(drill)}
 }

@@ -9,12 +9,11 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // Finding unlogged tables takes a connection to each database. So a database is scanned again only after rows were
@@ -68,7 +67,7 @@ func (e *Engine) unloggedWarnings(
 		if tables := scans[row.Text(0)].tables; len(tables) > 0 {
 			all = append(all, warning.UnloggedTables.With(
 				fmt.Sprintf("database %s has unlogged tables (%s), which are empty after a failover or switchover",
-					row.Text(0), textlist.JoinFew(tables)), "run ALTER TABLE ... SET LOGGED for those whose rows matter"))
+					row.Text(0), engine.JoinFew(tables)), "run ALTER TABLE ... SET LOGGED for those whose rows matter"))
 		}
 	}
 	return checks.LimitWarnings(all, "databases have unlogged tables"), nil

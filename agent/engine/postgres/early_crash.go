@@ -9,11 +9,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // earlyCrash identifies a primary that was killed before the first checkpoint after its promotion; the zero value means
@@ -42,7 +41,7 @@ func detectEarlyCrash(c pgwal.Control) earlyCrash {
 func (e *Engine) updateEarlyCrash(c pgwal.Control) {
 	found := detectEarlyCrash(c)
 	switch {
-	case fsutil.Exists(e.inst.Path("backup_label")), fsutil.Exists(e.inst.Path(pgconf.IncompleteFile)):
+	case filesys.Exists(e.inst.Path("backup_label")), filesys.Exists(e.inst.Path(pgconf.IncompleteFile)):
 		e.forgetEarlyCrash() // pg_control was copied from another host's primary.
 	case found != earlyCrash{}, e.earlyCrash == newEarlyCrash(c): // The latter retries a save that has failed.
 		e.earlyCrash = newEarlyCrash(c)
@@ -70,7 +69,7 @@ func (e *Engine) saveEarlyCrash() {
 	}
 	text, err := json.Marshal(e.earlyCrash)
 	if err == nil {
-		err = safefile.Replace(e.earlyCrashFile(), text, true)
+		err = filesys.Replace(e.earlyCrashFile(), text, true)
 	}
 	if err != nil {
 		e.log.Warn("could not record that the server was killed before its first checkpoint as primary; "+
@@ -83,10 +82,10 @@ func (e *Engine) saveEarlyCrash() {
 func (e *Engine) forgetEarlyCrash() {
 	e.earlyCrash = earlyCrash{}
 	file := e.earlyCrashFile()
-	if !fsutil.Exists(file) {
+	if !filesys.Exists(file) {
 		return
 	}
-	if err := errors.Join(safefile.Remove(file), safefile.SyncDir(filepath.Dir(file))); err != nil {
+	if err := errors.Join(filesys.Remove(file), filesys.SyncDir(filepath.Dir(file))); err != nil {
 		e.log.Warn("could not remove the record of an earlier crash; delete it", slog.Any("error", err))
 	}
 }

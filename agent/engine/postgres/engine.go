@@ -11,26 +11,23 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/commitrate"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/internal/turn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/replicas"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/upgrade"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/archive"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/slots"
+	"github.com/witnessd/witnessd/agent/engine/postgres/upgrade"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 var _ engine.Engine = (*Engine)(nil)
@@ -41,23 +38,23 @@ type Engine struct {
 	checker *checks.Checker
 	cfg     *Config // points into inst
 	log     *slog.Logger
-	user    owner.User
+	user    dbuser.User
 
 	watcher     *process.Watcher
-	turn        *turn.Turn        // held by the one call that may change the instance
-	observeConn *instance.Session // Observe's connection
-	actionConn  *instance.Session // the connection of the call that holds the turn
-	warningConn *instance.Session // for warning checks
-	writeConn   *instance.Session // for test commits
-	checkConn   *instance.Session // for readiness checks
+	turn        *supervisor.OpLock // held by the one call that may change the instance
+	observeConn *instance.Session  // Observe's connection
+	actionConn  *instance.Session  // the connection of the call that holds the turn
+	warningConn *instance.Session  // for warning checks
+	writeConn   *instance.Session  // for test commits
+	checkConn   *instance.Session  // for readiness checks
 	tasks       background.Tasks
-	polls       turn.HealthChecks // serializes Observe
+	polls       supervisor.HealthChecks // serializes Observe
 
 	promotePlan, releasePlan, handoverPlan *plan
 	afterPromote, afterRelease             background.Job // the deferred steps
-	monitor                                emergency.Monitor
-	checkPause                             emergency.Pause
-	loginFiles                             *owner.LoginFiles
+	monitor                                supervisor.Monitor
+	checkPause                             supervisor.Pause
+	loginFiles                             *dbuser.LoginFiles
 
 	unpaired atomic.Bool // see SetPaired
 
@@ -94,7 +91,7 @@ type Engine struct {
 	catchUpState catchUp      // used only by the current observation
 	replay       replayState  // used only by the current observation
 	applied      applyTracker // used only by the current observation
-	walEnd       walend.Tracker
+	walEnd       pgwal.EndTracker
 	archived     archive.Timelines
 	health       health
 
@@ -109,20 +106,20 @@ type Engine struct {
 	copyCheck   copyCheck
 	highWater   highWaterState
 	canceled    canceledWaits
-	commitWait  recentWait       // used only by health checks
-	commitRate  commitrate.Meter // likewise
+	commitWait  recentWait             // used only by health checks
+	commitRate  supervisor.CommitMeter // likewise
 
 	subscriptions subscriptionState
 	loadedRules   loadedRules
 
 	drift    *drift.Detector // compares this instance with the partner's
-	replicas *replicas.Keeper
+	replicas *slots.Keeper
 
 	// These belong to the call that holds the turn.
 	earlyCrash earlyCrash
 	incident   incident
 	// startSettings tells a failed recovery that follows a change of the settings from one that does not.
-	startSettings copies.StartSettings
+	startSettings datadir.StartSettings
 	applyDelay    time.Duration    // for the next start
 	preload       []pgconf.Setting // overrides shared_preload_libraries in the next start
 	isNewPrimary  bool             // the next start is that of a new pair's primary
@@ -171,10 +168,10 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	}
 	e := &Engine{
 		inst: inst, cfg: &inst.Cfg, log: logger, user: inst.User,
-		checker: &checks.Checker{Instance: inst}, drift: drift.New(inst), replicas: replicas.New(inst),
+		checker: &checks.Checker{Instance: inst}, drift: drift.New(inst), replicas: slots.NewKeeper(inst),
 		archived: archive.Timelines{Inst: inst},
-		turn:     turn.New(),
-		polls:    turn.NewHealthChecks(),
+		turn:     supervisor.NewOpLock(),
+		polls:    supervisor.NewHealthChecks(),
 	}
 	e.observeConn, e.actionConn, e.warningConn, e.writeConn = instance.NewSession(e.inst), instance.NewSession(e.inst),
 		instance.NewSession(e.inst), instance.NewSession(e.inst)
@@ -187,7 +184,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	e.observeConn.LockTimeout, e.writeConn.LockTimeout = instance.PollLockTimeout, instance.PollLockTimeout
 	e.actionConn.LockTimeout = actionLockTimeout
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
-	e.loginFiles = owner.NewLoginFiles(e.user, inst.ReceiverFiles()...)
+	e.loginFiles = dbuser.NewLoginFiles(e.user, inst.ReceiverFiles()...)
 	e.walEnd.Log, e.walEnd.Go = logger, e.goCancelable
 	e.canceled.File = inst.StateFile(agentfile.Canceled)
 	e.canceled.DataDir, e.canceled.Boot = inst.Cfg.DataDir, clock.BootID()

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
 )
 
 // TestEnvironmentKept: a server that the agent starts has the variables of all three sources.
@@ -27,7 +27,7 @@ func TestEnvironmentKept(t *testing.T) {
 
 	r, err := a.currentRun()
 	check(t, err)
-	got, err := owner.ProcessEnvironment(r.PID)
+	got, err := dbuser.ProcessEnvironment(r.PID)
 	check(t, err)
 	for name, want := range map[string]string{"ADOPTED": "adopted", "FILE": "file", "KEY": "key",
 		"PG_GRANDPARENT_PID": ""} {

@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // fence fences the host and checks that no process is left that can run. On a busy machine Fence may time out, so it is
@@ -35,7 +35,7 @@ func (h *host) fence() (took time.Duration) {
 	if left := slices.DeleteFunc(h.serverProcesses(), process.Process.Uninterruptible); len(left) > 0 {
 		h.t.Errorf("processes left: %+v", left)
 	}
-	if !fsutil.Exists(h.inst.Path(pgconf.StandbySignal)) {
+	if !filesys.Exists(h.inst.Path(pgconf.StandbySignal)) {
 		h.t.Error("no standby.signal after the fence")
 	}
 	return took
@@ -104,7 +104,7 @@ func TestFenceStuck(t *testing.T) {
 		check(t, unix.Kill(p.PID, unix.SIGSTOP))
 	}
 	// Fence must restore the file, which is missing after an interrupted promotion.
-	files, err := owner.Open(a.Engine.cfg.DataDir, a.user)
+	files, err := dbuser.Open(a.Engine.cfg.DataDir, a.user)
 	check(t, err)
 	check(t, files.Remove(pgconf.StandbySignal))
 	files.Close()

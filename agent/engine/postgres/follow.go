@@ -13,18 +13,18 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/archive"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Follow makes the instance a mirror or replica of its peer. It tries streaming, then pg_rewind, then a clone. A
@@ -109,7 +109,7 @@ func repeatUntilStopped(ctx context.Context, interval time.Duration, work func(c
 }
 
 func (f *follower) follow(ctx context.Context) error {
-	err := managers.CheckTakeover(f.inst)
+	err := checks.CheckTakeover(f.inst)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (f *follower) chooseMethod(ctx context.Context, up *sqlconn.Upstream, data 
 		return f.clonePrimary(ctx, "the data directory is empty")
 	case f.isRestoring():
 		return f.startRestored(ctx)
-	case fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)):
+	case filesys.Exists(f.inst.Path(pgconf.IncompleteFile)):
 		return f.resumeIncomplete(ctx, up)
 	default:
 		return f.clonePrimary(ctx, why)
@@ -485,7 +485,7 @@ func (f *follower) finishFollow(ctx context.Context, r *postmaster.Run) error {
 // markComplete allows a clone or rewound directory to be promoted.
 func (f *follower) markComplete(ctx context.Context) error {
 	f.removeDivergence(ctx)
-	files, err := owner.Open(f.cfg.DataDir, f.user)
+	files, err := dbuser.Open(f.cfg.DataDir, f.user)
 	if err != nil {
 		return err
 	}

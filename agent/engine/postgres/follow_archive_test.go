@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // withArchive gives hosts a shared archive beside their directories, and lets them remove WAL early.
@@ -32,7 +32,7 @@ func (h *host) outrunMirror() {
 	h.fillSegments(6)
 	h.allArchived()
 	h.mustExec("checkpoint")
-	if fsutil.Exists(h.inst.Path("pg_wal/" + first)) {
+	if filesys.Exists(h.inst.Path("pg_wal/" + first)) {
 		h.t.Fatalf("%s still has %s", h.name, first)
 	}
 }
@@ -105,7 +105,7 @@ func TestCloneCommand(t *testing.T) {
 		t.Helper()
 		b.editConfig().Rejoin.CloneCommand = `cp -R ../../archive/base/. "$PGDATA" && ` + then
 		eventually(t, then, func() error { return b.Reclone(timeoutContext(t, eventTimeout), a.asPeer(), nil) })
-		if got := fsutil.Exists(b.inst.Path("global/restored")); got != wantBackup {
+		if got := filesys.Exists(b.inst.Path("global/restored")); got != wantBackup {
 			t.Errorf("%s: cloned from the backup: %v, want %v", then, got, wantBackup)
 		}
 		b.awaitRows("6")
@@ -134,7 +134,7 @@ func TestCloneCommand(t *testing.T) {
 	ctx, cancel = context.WithCancel(timeoutContext(t, eventTimeout))
 	defer cancel()
 	err = b.Reclone(ctx, a.asPeer(), func(p engine.Progress) {
-		if p.Step == "clone" && !fsutil.Exists(b.inst.Path("base")) {
+		if p.Step == "clone" && !filesys.Exists(b.inst.Path("base")) {
 			cancel()
 		}
 	})
@@ -144,7 +144,7 @@ func TestCloneCommand(t *testing.T) {
 	b.editConfig().Rejoin.AllowClone = true
 	eventually(t, "the clone", func() error { return b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil) })
 	b.awaitRows("6")
-	if saved := b.savedDirs(); len(saved) != 1 || !fsutil.Exists(saved[0]+"/original") {
+	if saved := b.savedDirs(); len(saved) != 1 || !filesys.Exists(saved[0]+"/original") {
 		t.Errorf("saved directories: %v, want only the original", saved)
 	}
 	check(t, b.Stop(t.Context()))

@@ -16,15 +16,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/copycheck"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/repair"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/copycheck"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // Every failed Follow is a step on the ladder of package repair. This file makes the observations that the ladder
@@ -32,7 +32,7 @@ import (
 
 // incident is the state of the ladder since the standby last worked, or was rewound or cloned.
 type incident struct {
-	ladder    repair.Ladder
+	ladder    supervisor.RepairLadder
 	lastEnded time.Time // of the previous attempt
 	// isRestarted is true once the server was restarted as a repair, and restartedAt is how far it had replayed then.
 	isRestarted bool
@@ -42,8 +42,8 @@ type incident struct {
 // copyFault is a failure that was seen to come from the copy, provided that the primary and this host's disks work.
 type copyFault struct {
 	error
-	needs    repair.Rung // Recover if a restart of the server is worth trying
-	replayed pgwal.LSN   // where replay is stuck, if that is the fault
+	needs    supervisor.RepairStep // Recover if a restart of the server is worth trying
+	replayed pgwal.LSN             // where replay is stuck, if that is the fault
 }
 
 func (c copyFault) Unwrap() error { return c.error }
@@ -74,16 +74,16 @@ func (f *follower) followOrRepair(ctx context.Context) error {
 	attempt.Ended = clock.Now()
 	f.incident.lastEnded = attempt.Ended
 	switch f.incident.ladder.Climb(attempt) {
-	case repair.Resume:
-	case repair.Recover:
+	case supervisor.RepairResume:
+	case supervisor.RepairRecover:
 		f.log.WarnContext(ctx, "restarting the server, which does not work as a standby", slog.Any("error", err))
 		f.incident.isRestarted, f.incident.restartedAt = true, attempt.Reached
 		return errors.Join(err, f.stopServer(ctx, r))
-	case repair.Clone:
+	case supervisor.RepairClone:
 		return f.replaceFaulty(ctx, attempt, err)
-	case repair.Operator:
+	case supervisor.RepairOperator:
 		if _, hasTried := errors.AsType[cloneFailure](err); attempt.CopyAtFault && !hasTried {
-			err = repair.ExplainNoClone(err, f.cfg.Rejoin.AllowClone)
+			err = supervisor.ExplainNoClone(err, f.cfg.Rejoin.AllowClone)
 		}
 		return attempt.AskOperator(err)
 	}
@@ -91,11 +91,11 @@ func (f *follower) followOrRepair(ctx context.Context) error {
 }
 
 // examineFailure returns what is known about a failed attempt, and its cause. r is the attempt's server, or nil.
-func (f *follower) examineFailure(ctx context.Context, r *postmaster.Run, failure error) (repair.Attempt, error) {
+func (f *follower) examineFailure(ctx context.Context, r *postmaster.Run, failure error) (supervisor.RepairAttempt, error) {
 	if _, ok := errors.AsType[cloneFailure](failure); ok {
-		return repair.Attempt{CopyAtFault: true}, failure // Follow retries it; another clone is no remedy.
+		return supervisor.RepairAttempt{CopyAtFault: true}, failure // Follow retries it; another clone is no remedy.
 	}
-	var a repair.Attempt
+	var a supervisor.RepairAttempt
 	if c, err := f.inst.ReadControl(ctx, f.cfg.DataDir); err == nil && !c.Damaged {
 		a.Reached = uint64(c.Least().At)
 	}
@@ -114,12 +114,12 @@ func (f *follower) examineFailure(ctx context.Context, r *postmaster.Run, failur
 	if err != nil {
 		return a, fmt.Errorf("%w; %w", fault.error, err)
 	}
-	if fault.needs > repair.Resume {
+	if fault.needs > supervisor.RepairResume {
 		a.Reached = uint64(fault.replayed) // A damaged copy may go on replaying.
 	}
 	wasRestarted := f.incident.isRestarted && a.Reached <= f.incident.restartedAt
 	a.CopyAtFault, a.Needs = true, fault.needs
-	a.MayRecover = fault.needs == repair.Recover && r != nil && r.Alive() && !wasRestarted
+	a.MayRecover = fault.needs == supervisor.RepairRecover && r != nil && r.Alive() && !wasRestarted
 	a.MayClone = f.cfg.Rejoin.AllowClone && f.cloneHistory().MayRepair()
 	// A directory that an operator is restoring also lacks files, but it changes.
 	a.Working = r == nil && hasChangedSince(f.cfg.DataDir, f.incident.lastEnded)
@@ -218,7 +218,7 @@ func (f *follower) checkSurroundings(ctx context.Context) error {
 		return err
 	}
 	for _, dir := range f.inst.DataDirs() {
-		if err := cmp.Or(f.user.ProbeFileSystem(dir), owner.CheckFreeSpace(dir, uint64(copies.Headroom(0)))); err != nil {
+		if err := cmp.Or(f.user.ProbeFileSystem(dir), dbuser.CheckFreeSpace(dir, uint64(datadir.Headroom(0)))); err != nil {
 			return err
 		}
 	}
@@ -280,7 +280,7 @@ func (f *follower) checkNewTablespaces(ctx context.Context) error {
 }
 
 // replaceFaulty clones a copy that nothing else has repaired.
-func (f *follower) replaceFaulty(ctx context.Context, attempt repair.Attempt, cause error) error {
+func (f *follower) replaceFaulty(ctx context.Context, attempt supervisor.RepairAttempt, cause error) error {
 	up, err := f.connectPrimary(ctx)
 	if err != nil {
 		return err

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // climbLadder calls Follow as the agent does, until the standby has passed its check or the operator is asked.
@@ -27,9 +27,9 @@ func (h *host) climbLadder(primary *host) (clones int, err error) {
 		var cloned int
 		// A server can exit before the engine has seen it recover. That attempt proves no fault of the copy, and so
 		// repeats an earlier block. The agent goes on trying.
-		wasBlocked := errors.Is(err, repair.ErrBlocked)
+		wasBlocked := errors.Is(err, supervisor.ErrRepairBlocked)
 		cloned, err = h.followCountingClones(1, eventTimeout, primary)
-		if clones += cloned; errors.Is(err, engine.ErrNeedsClone) || wasBlocked && errors.Is(err, repair.ErrBlocked) {
+		if clones += cloned; errors.Is(err, engine.ErrNeedsClone) || wasBlocked && errors.Is(err, supervisor.ErrRepairBlocked) {
 			return clones, err
 		}
 		if err == nil && h.awaitCheck().Following {
@@ -148,7 +148,7 @@ func TestIntactCopyNotCloned(t *testing.T) {
 			for clones == 0 && err == nil { // Replay may fail only after streaming has begun.
 				clones, err = b.climbLadder(a)
 			}
-			if clones != 0 || !errors.Is(err, repair.ErrBlocked) || !strings.Contains(err.Error(), cause) {
+			if clones != 0 || !errors.Is(err, supervisor.ErrRepairBlocked) || !strings.Contains(err.Error(), cause) {
 				t.Fatalf("%d clones, and then %v", clones, err)
 			}
 			undo()
@@ -288,7 +288,7 @@ func TestUnusableFile(t *testing.T) {
 		check(t, os.Chmod(path, 0o400))
 		a.mustExec(`create table "after ` + name + `" ()`) // A new file makes the next check due.
 		b.awaitNotReady("standby_unchecked", name)
-		if fsutil.Exists(b.inst.StateFile(agentfile.Checked)) {
+		if filesys.Exists(b.inst.StateFile(agentfile.Checked)) {
 			t.Errorf("%s: a restarted agent would take the copy for checked", name)
 		}
 		check(t, os.Chmod(path, 0o600))

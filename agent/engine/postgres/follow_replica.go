@@ -15,13 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/replicas"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/slots"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // With only two hosts, a standby that changes its primary is a former primary and has just been started. With replicas
@@ -68,7 +68,7 @@ func (f *follower) verifyHistory(ctx context.Context, r *postmaster.Run) (bool, 
 		f.waitsAtSwitchPoint(ctx, r, h) {
 		return false, nil
 	}
-	if !f.peer.Verify && !fsutil.Exists(f.inst.Path("pg_wal/"+pgwal.HistoryName(timeline+1))) {
+	if !f.peer.Verify && !filesys.Exists(f.inst.Path("pg_wal/"+pgwal.HistoryName(timeline+1))) {
 		return true, nil
 	}
 	own, segmentSize, err := f.localHistory(ctx, r) // Before the primary's, which must not be older.
@@ -178,9 +178,9 @@ func (f *follower) dropAbandonedWAL(
 	if err != nil {
 		return nil, err
 	}
-	s := replicas.Standby{SegmentSize: f.lost.SegmentSize, Replayed: f.lost.Own.End()}
+	s := slots.Standby{SegmentSize: f.lost.SegmentSize, Replayed: f.lost.Own.End()}
 	s.Received, _ = pgwal.ParseLSN(rows[0].Text(0)) // It is null after a start.
-	if s.WAL, err = owner.Open(f.inst.Path("pg_wal"), f.user); err != nil {
+	if s.WAL, err = dbuser.Open(f.inst.Path("pg_wal"), f.user); err != nil {
 		return nil, err
 	}
 	defer s.WAL.Close()

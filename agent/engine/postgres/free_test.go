@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/test/postgrestest"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // TestFreeCopy restores a base backup and promotes it manually. The server log must explain why commits wait, and
@@ -24,7 +24,7 @@ func TestFreeCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	copied := newHost(t, filepath.Dir(a.cfg.SocketDir), "copy", func(c *Config) {
-		c.DataDir, c.Listen = dir, ports.For(t)
+		c.DataDir, c.Listen = dir, testenv.AddressFor(t)
 	})
 	if copied.observeState().Running {
 		t.Fatal("it runs")

@@ -17,11 +17,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // HandOver stops a primary cleanly. A fast shutdown terminates the sessions, writes a shutdown checkpoint and streams
@@ -96,11 +96,11 @@ type handover struct {
 
 // newHandoverPlan lists the steps of HandOver. It has no deferred steps, because no server is left to run them on.
 func (e *Engine) newHandoverPlan() *plan {
-	return emergency.NewPlan(emergency.HandOver,
-		emergency.Required("standby_signal", e.checkStandbySignal, e.ensureStandbySignal),
+	return supervisor.NewPlan(supervisor.HandOver,
+		supervisor.Required("standby_signal", e.checkStandbySignal, e.ensureStandbySignal),
 		// A server that is stopped on purpose must be able to come back, as a mirror or because the switchover failed.
-		emergency.Required("stop_server", e.checkRestart, e.stopForHandover),
-		emergency.Required("confirm_wal", e.checkFinalEnd, e.confirmFinalEnd),
+		supervisor.Required("stop_server", e.checkRestart, e.stopForHandover),
+		supervisor.Required("confirm_wal", e.checkFinalEnd, e.confirmFinalEnd),
 	)
 }
 

@@ -22,17 +22,16 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/enginetest"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/test/ports"
-	"github.com/witnessd/witnessd/test/scratch"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/test/enginetest"
+	"github.com/witnessd/witnessd/test/postgrestest"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // testbed is the directory for all test servers and their templates. Templates are created once, because initdb
@@ -44,7 +43,7 @@ var testbed struct {
 }
 
 func TestMain(m *testing.M) {
-	os.Exit(scratch.Run(m, "pgt", "8", func(dir string) { testbed.dir, testbed.made = dir, map[string]string{} }))
+	os.Exit(testenv.RunInScratchDir(m, "pgt", "8", func(dir string) { testbed.dir, testbed.made = dir, map[string]string{} }))
 }
 
 // startLongTest starts a test that -short skips. The remaining tests cover every path through the engine, and CI runs
@@ -134,7 +133,7 @@ func newHost(t *testing.T, base, name string, change ...func(*Config)) *host {
 	cfg.DataDir, cfg.SocketDir = filepath.Join(dir, "data"), dir
 	cfg.StateFile = filepath.Join(dir, "reached") // No test action may be mistaken for a restored older disk.
 	cfg.OSUser = postgrestest.OSUser()
-	cfg.Listen = ports.For(t)
+	cfg.Listen = testenv.AddressFor(t)
 	for _, f := range change {
 		f(&cfg)
 	}
@@ -464,5 +463,5 @@ func parseNumber(t *testing.T, s string) int {
 // warningText joins a state's warnings into one line, omitting those about pending first checks.
 func warningText(s engine.State) string {
 	pending := func(w engine.Warning) bool { return w.Code == "checks_pending" || w.Code == "commits_unchecked" }
-	return hold.JoinWarnings(slices.DeleteFunc(slices.Clone(s.Warnings), pending))
+	return lease.JoinWarnings(slices.DeleteFunc(slices.Clone(s.Warnings), pending))
 }

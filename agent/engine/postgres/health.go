@@ -17,14 +17,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // A successful query proves little, because it is answered from memory over an old connection. Two probes therefore run
@@ -137,7 +136,7 @@ func (e *Engine) checkHealth(
 	if h.unusable >= engine.StallThreshold {
 		stalled = max(stalled, h.unusable)
 	}
-	return stalled, h.warningsLocked(primary, timeouts.Scale(ctx, probeStallTimeout))
+	return stalled, h.warningsLocked(primary, engine.ScaleTimeout(ctx, probeStallTimeout))
 }
 
 // advanceConnectProbeLocked starts a connect probe if one is due, and returns how long the postmaster has left it
@@ -177,7 +176,7 @@ func (e *Engine) observeHealth(ctx context.Context, r *postmaster.Run, state *en
 	// the next primary's WAL and force a needless rewind.
 	alone := state.Commits == engine.CommitsHeld && !state.Mirror.Attached
 	stalled, found := e.checkHealth(ctx, r, flushed, alone)
-	if state.Stalled = stalled; stalled >= timeouts.Scale(ctx, probeStallTimeout) {
+	if state.Stalled = stalled; stalled >= engine.ScaleTimeout(ctx, probeStallTimeout) {
 		found = append(found, e.hungDiskWarnings()...)
 	}
 	blocked := state.Refused != "" && e.health.checkLocked
@@ -272,7 +271,7 @@ const loginTimeout = 10 * time.Second
 // probeLogin starts a new session and ends it. Unlike the agent's other sessions it loads the libraries that clients'
 // sessions load, because a missing one rejects every client.
 func (e *Engine) probeLogin(ctx context.Context, r *postmaster.Run) error {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, loginTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, loginTimeout))
 	defer cancel()
 	settings := sqlconn.LocalSessionSettings(instance.MajorOf(e.inst.Major()))
 	delete(settings, "session_preload_libraries")

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // shimSource is a preloaded library that injects disk and network faults into one server, which a container

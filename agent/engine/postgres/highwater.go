@@ -17,12 +17,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // While the primary needs a lease, its mirror has every acknowledged commit and may be promoted. That is no longer true
@@ -132,14 +131,14 @@ func (e *Engine) highWaterLSN() pgwal.LSN {
 }
 
 // behindHighWater returns why a copy whose WAL stops at end must not be promoted, or "".
-func (e *Engine) behindHighWater(end walend.End) string {
+func (e *Engine) behindHighWater(end pgwal.End) string {
 	receiver := e.currentReceiver()
 	e.highWater.mu.Lock()
 	defer e.highWater.mu.Unlock()
 	return e.behindHighWaterLocked(receiver, end)
 }
 
-func (e *Engine) behindHighWaterLocked(receiver string, end walend.End) string {
+func (e *Engine) behindHighWaterLocked(receiver string, end pgwal.End) string {
 	m := &e.highWater
 	e.loadHighWaterLocked()
 	if end.History == nil || !m.mark.isOf(receiver, end.SystemID) || end.History.Holds(m.mark.Mark) {
@@ -158,7 +157,7 @@ func (e *Engine) behindHighWaterLocked(receiver string, end walend.End) string {
 
 // standbySample is one observation of a running standby.
 type standbySample struct {
-	walend.End
+	pgwal.End
 	replayed pgwal.LSN
 	// slot is its replication slot, and primary the end of the primary's WAL. Both are zero if it is not streaming.
 	slot    string
@@ -233,7 +232,7 @@ func writeJSON(name string, value any) error {
 	if err != nil {
 		return err
 	}
-	return safefile.Replace(name, append(text, '\n'), true)
+	return filesys.Replace(name, append(text, '\n'), true)
 }
 
 // clearHighWater is called after a clone or rewind, and when the instance leaves its pair.
@@ -248,7 +247,7 @@ func (e *Engine) clearHighWater() {
 	m.loaded, m.mark, m.written, m.target = true, highWater{}, highWater{}, catchUpTarget{}
 	m.mu.Unlock()
 	m.lossAccepted.Store(false)
-	err := cmp.Or(os.Remove(e.cfg.StateFile), safefile.SyncDir(filepath.Dir(e.cfg.StateFile)))
+	err := cmp.Or(os.Remove(e.cfg.StateFile), filesys.SyncDir(filepath.Dir(e.cfg.StateFile)))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		e.log.Warn("could not remove the mirror's high-water mark", slog.Any("error", err))
 	}

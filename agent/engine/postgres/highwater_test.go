@@ -17,11 +17,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 func TestHolds(t *testing.T) {
@@ -488,7 +488,7 @@ func TestHighWaterClearedFirst(t *testing.T) {
 		context.DeadlineExceeded) {
 		t.Fatalf("changes of a timeline that does not exist: %v", err)
 	}
-	if fsutil.Exists(b.inst.Path(pgconf.IncompleteFile)) {
+	if filesys.Exists(b.inst.Path(pgconf.IncompleteFile)) {
 		t.Error("the data still counts as incomplete")
 	}
 	b.reopenEngine()

@@ -12,14 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 func (e *Engine) walDir(segmentSize uint64) pgwal.Dir {
@@ -40,15 +39,15 @@ const walSQL = `(select system_identifier from pg_control_system()),
 	pg_size_bytes(current_setting('wal_segment_size')),
 	case when pg_is_in_recovery() then (select timeline_id from pg_control_checkpoint()) else 0 end`
 
-func (e *Engine) newWALSample(r *postmaster.Run, row sqlconn.Row) walend.Sample {
-	return walend.Sample{
+func (e *Engine) newWALSample(r *postmaster.Run, row sqlconn.Row) pgwal.EndSample {
+	return pgwal.EndSample{
 		Run: r.ID, SystemID: row.Text(0), Dir: e.walDir(uint64(pgconf.WholeNumber(row.Text(1)))),
 		Checkpointed: uint32(pgconf.WholeNumber(row.Text(2))),
 	}
 }
 
 // lineageOf converts the end of the local WAL.
-func (e *Engine) lineageOf(end walend.End) *lineage.History {
+func (e *Engine) lineageOf(end pgwal.End) *lineage.History {
 	h := end.History.Lineage(end.SystemID, end.Exact)
 	if h != nil {
 		h.LossAccepted = e.highWater.lossAccepted.Load()
@@ -57,7 +56,7 @@ func (e *Engine) lineageOf(end walend.End) *lineage.History {
 }
 
 // reportHistory adds what the copy holds to the state.
-func (e *Engine) reportHistory(end walend.End, state *engine.State) {
+func (e *Engine) reportHistory(end pgwal.End, state *engine.State) {
 	if end.History != nil && state.Data == engine.DataPresent {
 		state.History = e.lineageOf(end)
 		if found := end.History.End().Position(); found.Offset > state.Position.Offset {
@@ -68,9 +67,9 @@ func (e *Engine) reportHistory(end walend.End, state *engine.State) {
 }
 
 // observeWALFiles returns the end of the WAL without asking the server.
-func (e *Engine) observeWALFiles(ctx context.Context, c pgwal.Control, state *engine.State) walend.End {
-	if state.Data != engine.DataPresent || c.Backup || c.Damaged || fsutil.Exists(e.inst.Path("backup_label")) {
-		return walend.End{} // pg_control does not describe this data.
+func (e *Engine) observeWALFiles(ctx context.Context, c pgwal.Control, state *engine.State) pgwal.End {
+	if state.Data != engine.DataPresent || c.Backup || c.Damaged || filesys.Exists(e.inst.Path("backup_label")) {
+		return pgwal.End{} // pg_control does not describe this data.
 	}
 	version := ""
 	e.mu.Lock()
@@ -81,7 +80,7 @@ func (e *Engine) observeWALFiles(ctx context.Context, c pgwal.Control, state *en
 	for _, name := range []string{controlFile, "pg_wal"} {
 		var info unix.Stat_t
 		if unix.Stat(e.inst.Path(name), &info) != nil {
-			return walend.End{}
+			return pgwal.End{}
 		}
 		version += fmt.Sprint(" ", info.Dev, info.Ino, info.Ctim)
 	}
@@ -110,7 +109,7 @@ func (e *Engine) checkSystemID(ctx context.Context, a *attempt) error {
 		}
 	}
 	if r, _ := e.currentRun(); r != nil && r.Governed() {
-		// A primary that has opened before the mark arrived stays open; see hold.State.checkOpenPrimary.
+		// A primary that has opened before the mark arrived stays open; see lease.State.checkOpenPrimary.
 		if standby, err := e.actionConn.InRecovery(ctx, r); err != nil || !standby {
 			return err
 		}
@@ -157,7 +156,7 @@ func (e *Engine) checkMarks(ctx context.Context, a *attempt) error {
 }
 
 // compareMarks returns the refusal for a standby that has no WAL after end.
-func (e *Engine) compareMarks(peer engine.Peer, end walend.End) error {
+func (e *Engine) compareMarks(peer engine.Peer, end pgwal.End) error {
 	end.Exact = true
 	why := e.behindHighWater(end) // First, because it notices that an operator has accepted the loss.
 	if err := peer.CheckMark(e.lineageOf(end)); err != nil {

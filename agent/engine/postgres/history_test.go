@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 func (h *host) awaitExactEnd() engine.State {

@@ -13,13 +13,12 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/slots"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // holdProof records that commits were seen to wait for one receiver in one run.
@@ -280,7 +279,7 @@ func (p *probe) commit(ctx context.Context) <-chan error {
 // awaitWaiting returns once a commit waits for a mirror. It retries, because commits return immediately until the
 // checkpointer has loaded the setting.
 func (p *probe) awaitWaiting(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeouts.Scale(ctx, 3*time.Second),
+	ctx, cancel := context.WithTimeoutCause(ctx, engine.ScaleTimeout(ctx, 3*time.Second),
 		errors.New("commits are not held although "+
 			"synchronous_standby_names is set; see whether the checkpointer is stuck"))
 	defer cancel()

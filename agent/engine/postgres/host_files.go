@@ -13,16 +13,16 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // readOwn reads the host's own files. If the data directory was moved away, it uses those read or saved before.
 func (f *follower) readOwn() error {
-	empty, err := fsutil.EmptyDir(f.cfg.DataDir)
+	empty, err := filesys.EmptyDir(f.cfg.DataDir)
 	switch {
 	case err != nil:
 	case !empty:
@@ -65,13 +65,13 @@ const stashCopiedMark = "/.witness-copied"
 // clearStash deletes the stash of a rewind, or renames it if it may have the only copy of a file.
 func (e *Engine) clearStash() error {
 	stash := e.cfg.DataDir + hostfiles.StashSuffix
-	if empty, err := fsutil.EmptyDir(stash); err == nil && empty || fsutil.Exists(stash+stashCopiedMark) {
+	if empty, err := filesys.EmptyDir(stash); err == nil && empty || filesys.Exists(stash+stashCopiedMark) {
 		return os.RemoveAll(stash)
 	}
-	saved := stash + "-" + copies.Timestamp()
+	saved := stash + "-" + datadir.Timestamp()
 	e.log.Warn("saving files that a rewind has moved out of the data directory; move back those that you need",
 		slog.String("path", saved))
-	return copies.Rename(stash, saved)
+	return datadir.Rename(stash, saved)
 }
 
 // formerDir returns the data directory whose layout a clone inherits. That may be empty or missing.
@@ -79,11 +79,11 @@ func (f *follower) formerDir() string {
 	dir := f.cfg.DataDir
 	candidates := []string{dir, dir + instance.RewindingSuffix, dir + instance.BeforeUpgradeSuffix}
 	if _, ok := f.own.FromSetup(); ok {
-		candidates, _ = filepath.Glob(fsutil.GlobEscape(dir+copies.BeforeSetupInfix) + "*")
+		candidates, _ = filepath.Glob(filesys.GlobEscape(dir+datadir.BeforeSetupInfix) + "*")
 		slices.Reverse(candidates)
 	}
 	for _, candidate := range candidates {
-		if empty, err := fsutil.EmptyDir(candidate); err == nil && !empty && instance.LinkTarget(candidate) == "" {
+		if empty, err := filesys.EmptyDir(candidate); err == nil && !empty && instance.LinkTarget(candidate) == "" {
 			return candidate
 		}
 	}
@@ -92,7 +92,7 @@ func (f *follower) formerDir() string {
 
 // restoreLayout gives a clone or a rewound directory everything that belongs to this host. Only the configuration is
 // required: the old copy may be damaged, and keeps what cannot be copied.
-func (f *follower) restoreLayout(files *owner.Files) (err error) {
+func (f *follower) restoreLayout(files *dbuser.Files) (err error) {
 	own, from, stash := f.own, f.formerDir(), f.cfg.DataDir+hostfiles.StashSuffix
 	if _, ok := own.FromSetup(); ok {
 		if own, err = own.MergePrimary(files, from); err != nil {
@@ -100,7 +100,7 @@ func (f *follower) restoreLayout(files *owner.Files) (err error) {
 		}
 	}
 	sources := []string{from}
-	if empty, _ := fsutil.EmptyDir(f.cfg.DataDir); empty {
+	if empty, _ := filesys.EmptyDir(f.cfg.DataDir); empty {
 		sources = append(sources, stash) // An interrupted rewind may have left entries in both.
 	}
 	for _, source := range sources {
@@ -120,7 +120,7 @@ func (f *follower) restoreLayout(files *owner.Files) (err error) {
 
 // restoreOwn writes the host's own files into a copy, and removes files of the partner's that the host's configuration
 // would include.
-func (f *follower) restoreOwn(own hostfiles.OwnFiles, files *owner.Files) error {
+func (f *follower) restoreOwn(own hostfiles.OwnFiles, files *dbuser.Files) error {
 	if len(own) == 0 {
 		return nil // A new mirror starts with the primary's files.
 	}

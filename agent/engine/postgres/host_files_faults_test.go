@@ -10,12 +10,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/internal/undo"
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // newOfflineFollower returns a follower without a server. Beside "data" is "data.cloned", with the primary's files.
@@ -23,7 +23,7 @@ import (
 func newOfflineFollower(t *testing.T) (*follower, func(script string)) {
 	t.Helper()
 	need.Root(t, "files of two users")
-	user, err := owner.Lookup("nobody", "PostgreSQL")
+	user, err := dbuser.Lookup("nobody", "PostgreSQL")
 	dir := t.TempDir()
 	check(t, errors.Join(err, os.Chmod(filepath.Dir(dir), 0o755)))
 	in := &instance.Instance{Cfg: Config{DataDir: dir + "/data"}, User: user, Log: testLogger(t)}
@@ -38,7 +38,7 @@ func newOfflineFollower(t *testing.T) (*follower, func(script string)) {
 
 func restoreIntoClone(t *testing.T, f *follower) {
 	t.Helper()
-	files, err := owner.Open(f.cfg.DataDir+instance.ClonedSuffix, f.user)
+	files, err := dbuser.Open(f.cfg.DataDir+instance.ClonedSuffix, f.user)
 	check(t, err)
 	defer files.Close()
 	check(t, errors.Join(f.repairOwn(files.Root.Name()), f.restoreLayout(files), f.dropSavedOwnFiles()))
@@ -104,7 +104,7 @@ func TestSetAsideInImage(t *testing.T) {
 		mount -t overlay -o lowerdir=image,upperdir=upper,workdir=work,redirect_dir=off overlay root`)
 	f.cfg.DataDir = disk + "/root/data"
 	v := vacater{Engine: f.Engine}
-	ctx, changes := undo.Begin(t.Context())
+	ctx, changes := engine.BeginUndo(t.Context())
 	wantErrorText(t, v.setAside(ctx, false), "container")
 	check(t, v.setAside(ctx, true))
 	run(`cd disk/root; test -z "$(ls data)"; diff -r ../image/data data.before-setup-*`)
@@ -135,7 +135,7 @@ func TestHostFilesTablespaceInOldOne(t *testing.T) {
 func TestHostFilesSocketDirs(t *testing.T) {
 	f, run := newOfflineFollower(t)
 	f.inst.Cfg.SocketDir, f.inst.Cfg.SocketDirs = filepath.Dir(f.cfg.DataDir)+"/run/pg", "inner"
-	if check(t, f.inst.RestoreSocketDirs(nil)); fsutil.Exists(f.inst.Path("inner")) {
+	if check(t, f.inst.RestoreSocketDirs(nil)); filesys.Exists(f.inst.Path("inner")) {
 		t.Error("a data directory that awaits its clone must stay empty")
 	}
 	run("touch data/PG_VERSION")
@@ -145,7 +145,7 @@ func TestHostFilesSocketDirs(t *testing.T) {
 
 func TestHostFilesInclude(t *testing.T) {
 	f, run := newOfflineFollower(t)
-	files, err := owner.Open(f.cfg.DataDir, f.user)
+	files, err := dbuser.Open(f.cfg.DataDir, f.user)
 	check(t, err)
 	defer files.Close()
 	run("chown root: data/postgresql.conf")

@@ -9,10 +9,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 func (e *Engine) ensureExternalInclude() error {
@@ -33,7 +33,7 @@ func (e *Engine) ensureExternalInclude() error {
 		if text, err = e.inst.ReadConfigFile(e.cfg.ConfigFile); err != nil {
 			return fmt.Errorf("read the configuration: %w", err)
 		}
-		return owner.Rewrite(e.cfg.ConfigFile, append(text, "\n"+line+"\n"...), e.user)
+		return dbuser.Rewrite(e.cfg.ConfigFile, append(text, "\n"+line+"\n"...), e.user)
 	}
 	return appendLine(e.cfg.ConfigFile, line)
 }
@@ -44,7 +44,7 @@ func (e *Engine) includeBeside(dir, line string) error {
 	if err != nil {
 		return fmt.Errorf("add the agent's include file: %w", err)
 	}
-	files := &owner.Files{Root: root, User: e.user}
+	files := &dbuser.Files{Root: root, User: e.user}
 	defer files.Close()
 	have, err := root.ReadFile(pgconf.IncludeName)
 	if err == nil && pgconf.HasLine(have, line) {
@@ -58,7 +58,7 @@ func (e *Engine) includeBeside(dir, line string) error {
 
 func (e *Engine) hasIncludeFile() bool {
 	dir := e.inst.IncludeDir()
-	return dir != "" && fsutil.Exists(filepath.Join(dir, pgconf.IncludeName))
+	return dir != "" && filesys.Exists(filepath.Join(dir, pgconf.IncludeName))
 }
 
 // removeIncludeFile removes the agent's file from an included directory, if it exists.
@@ -67,7 +67,7 @@ func (e *Engine) removeIncludeFile() error {
 	if dir == "" {
 		return nil
 	}
-	files, err := owner.Open(dir, e.user)
+	files, err := dbuser.Open(dir, e.user)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

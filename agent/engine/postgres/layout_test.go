@@ -14,8 +14,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
-	"github.com/witnessd/witnessd/internal/undo"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
 )
 
 // startCustomized starts a server with a second address and socket, a linked WAL, and files and modes of its own.
@@ -125,7 +124,7 @@ func TestSetupReverted(t *testing.T) {
 			return done, nil
 		},
 	} {
-		ctx, changes := undo.Begin(t.Context())
+		ctx, changes := engine.BeginUndo(t.Context())
 		if done, err := step(ctx); err != nil || len(done) < 2 || len(done) < 3 && !strings.Contains(name, "stop") {
 			t.Fatalf("%s: %+v, %v", name, done, err)
 		}

@@ -11,16 +11,14 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/unlogged"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // ListLocalData implements [engine.LocalDataLister]. The agent restarts a server as a standby, which empties its
@@ -33,7 +31,7 @@ func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (fo
 	}
 	var slotsErr error
 	if !q.KeepsSlots {
-		found.Slots, slotsErr = logical.Checker{Instance: e.inst}.ListLeftBehind(ctx, e.warningConn.Bind(r), q.Mirror)
+		found.Slots, slotsErr = checks.LogicalChecker{Instance: e.inst}.ListLeftBehind(ctx, e.warningConn.Bind(r), q.Mirror)
 	}
 	found.Tables, err = e.listFilledTables(ctx, r, q.IsDisposable)
 	found.HasUnlogged = e.inst.Unlogged.HasAny()
@@ -55,7 +53,7 @@ func (e *Engine) adoptOrStartKeepingRows(ctx context.Context, peer engine.Peer) 
 	running, _ := e.currentRun() // adoptOrStart reports the error.
 	// A failover to the agent's running mirror must not wait for the state directory.
 	mayStart := running == nil || !running.Governed()
-	isNew := peer.Mark.IsZero() && mayStart && (isFirstAttempt || fsutil.Exists(file))
+	isNew := peer.Mark.IsZero() && mayStart && (isFirstAttempt || filesys.Exists(file))
 	if !isNew {
 		return e.adoptOrStart(ctx)
 	}
@@ -68,14 +66,14 @@ func (e *Engine) adoptOrStartKeepingRows(ctx context.Context, peer engine.Peer) 
 // markFirstStart records that the instance has not been promoted yet. Call it before installing the first restart gate.
 func (e *Engine) markFirstStart() {
 	if file := e.inst.StateFile(agentfile.FirstStart); file != "" {
-		_ = safefile.Replace(file, nil, true) // A state directory that fails must stop neither a promotion nor a stop.
+		_ = filesys.Replace(file, nil, true) // A state directory that fails must stop neither a promotion nor a stop.
 	}
 }
 
 // endFirstStart removes the file of markFirstStart.
 func (e *Engine) endFirstStart(context.Context, *attempt) error {
-	if file := e.inst.StateFile(agentfile.FirstStart); fsutil.Exists(file) {
-		return safefile.Remove(file)
+	if file := e.inst.StateFile(agentfile.FirstStart); filesys.Exists(file) {
+		return filesys.Remove(file)
 	}
 	return nil
 }
@@ -97,7 +95,7 @@ func (e *Engine) keepUnloggedRows(ctx context.Context) error {
 	if err := e.checkAutoConf(); err != nil { // ALTER SYSTEM could let the server acknowledge commits.
 		return err
 	}
-	return e.writeGate(func(files *owner.Files) error { return files.Remove(pgconf.StandbySignal) })
+	return e.writeGate(func(files *dbuser.Files) error { return files.Remove(pgconf.StandbySignal) })
 }
 
 // listFilledTables stops looking once it has more than [engine.MaxLocalNames].
@@ -140,7 +138,7 @@ const unloggedRelationsSQL = `select nspname || '.' || relname,
 	order by 1`
 
 func (e *Engine) listFilledIn(
-	ctx context.Context, r *postmaster.Run, database string, files []unlogged.Relation, isDisposable func(string) bool,
+	ctx context.Context, r *postmaster.Run, database string, files []instance.UnloggedRelation, isDisposable func(string) bool,
 ) (tables []string, err error) {
 	beside := &instance.Instance{Cfg: e.inst.Cfg, User: e.inst.User, Log: e.inst.Log}
 	beside.Cfg.Database = database

@@ -10,15 +10,15 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/tablelist"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 func disposing(list string) engine.LocalDataQuery {
-	return engine.LocalDataQuery{IsDisposable: func(table string) bool { return tablelist.Match(list, table) }}
+	return engine.LocalDataQuery{IsDisposable: func(table string) bool { return protocol.MatchTableList(list, table) }}
 }
 
 func (h *host) listLocalData(t *testing.T, q engine.LocalDataQuery) engine.LocalData {
@@ -121,7 +121,7 @@ func TestJoiningAPairKeepsUnloggedRows(t *testing.T) {
 			}
 			b.becomeMirror(a)
 			eventually(t, "the marker of the first start is gone", func() error {
-				if fsutil.Exists(marker) {
+				if filesys.Exists(marker) {
 					return errors.New("it exists")
 				}
 				return nil
@@ -160,7 +160,7 @@ func TestLocalSlots(t *testing.T) {
 	a.mustExec("select pg_create_logical_replication_slot('hourly', 'test_decoding')")
 	wantSlots(q, "hourly")
 	wantSlots(engine.LocalDataQuery{KeepsSlots: true})
-	if !logical.HasFailoverSlots(a.inst) {
+	if !checks.HasFailoverSlots(a.inst) {
 		return
 	}
 

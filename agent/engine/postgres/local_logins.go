@@ -11,10 +11,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // The agent's open sessions outlast a change of pg_hba.conf or of its role. Once the server has stopped, a rejoin needs
@@ -65,7 +64,7 @@ const plannedLoginTimeout = 2 * time.Second
 
 // tryLocalLogins makes both local logins.
 func (e *Engine) tryLocalLogins(ctx context.Context, r *postmaster.Run) error {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, plannedLoginTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, plannedLoginTimeout))
 	defer cancel()
 	conn, err := e.inst.DialLocal(ctx, r, sqlconn.AgentName, nil)
 	if err != nil {
@@ -84,7 +83,7 @@ func (e *Engine) checkLoginsForSwitchover(ctx context.Context, r *postmaster.Run
 	if err := e.tryLocalLogins(ctx, r); sqlconn.LockedOut(err) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, plannedLoginTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, plannedLoginTimeout))
 	defer cancel()
 	err := e.tryReplication(ctx, peer)
 	found, ok := errors.AsType[*warning.PartnerError](err)

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
 )
 
 // TestLogicalSlots checks that a former primary's logical slots are dropped before they can harm it as a mirror.
@@ -108,7 +108,7 @@ func TestLogicalConsumers(t *testing.T) {
 	a.becomePrimary(b)
 	a.mustExec("select pg_create_logical_replication_slot('ordinary', 'test_decoding')")
 	a.awaitSlotWarning("logical_slots", "(ordinary)")
-	if !logical.HasFailoverSlots(a.inst) {
+	if !checks.HasFailoverSlots(a.inst) {
 		return
 	}
 	a.mustExec("select pg_create_logical_replication_slot('cdc', 'test_decoding', failover => true)")

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // TestUnmounted: an empty data directory whose file system is missing is not taken for a new host's.
@@ -78,11 +78,11 @@ func TestPromisedMounts(t *testing.T) {
 	check(t, os.WriteFile(fstab, []byte("# disks\nUUID=1 / ext4 defaults 0 1\n/dev/sdb /with\\040blank xfs noauto 0 0\n"+
 		"/dev/sdc none swap sw 0 0\n"), 0o600))
 	check(t, os.WriteFile(filepath.Join(dir, "srv-pg.mount"), []byte("[Mount]\nWhat=/dev/sdd\nWhere=/srv/pg\n"), 0o600))
-	got := fsutil.PromisedMounts(fstab, dir)
+	got := filesys.PromisedMounts(fstab, dir)
 	if len(got) != 3 || got["/with blank"] != fstab || got["/srv/pg"] == "" {
 		t.Errorf("got %v", got)
 	}
-	if at := fsutil.MountOf("/srv/pg/main", []string{"/", "/srv", "/srv/pgx"}); at != "/srv" {
+	if at := filesys.MountOf("/srv/pg/main", []string{"/", "/srv", "/srv/pgx"}); at != "/srv" {
 		t.Errorf("the mount point is %s", at)
 	}
 }

@@ -13,14 +13,13 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/copycheck"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/copycheck"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // observeSQL reads everything that State needs in one query. A primary's timeline comes from its current WAL file name,
@@ -243,7 +242,7 @@ func (w *recentWait) addSample(wait time.Duration) time.Duration {
 
 // observePrimary fills in a primary's history and its view of the mirror.
 func (e *Engine) observePrimary(
-	ctx context.Context, r *postmaster.Run, row sqlconn.Row, wal walend.Sample, state *engine.State,
+	ctx context.Context, r *postmaster.Run, row sqlconn.Row, wal pgwal.EndSample, state *engine.State,
 ) error {
 	e.reportHistory(e.walEnd.ObserveServer(ctx, wal), state)
 	e.highWater.primary = r
@@ -275,7 +274,7 @@ func (e *Engine) observePrimary(
 
 // observeStandby fills in the state of a standby.
 func (e *Engine) observeStandby(
-	ctx context.Context, r *postmaster.Run, row sqlconn.Row, wal walend.Sample, state *engine.State,
+	ctx context.Context, r *postmaster.Run, row sqlconn.Row, wal pgwal.EndSample, state *engine.State,
 ) error {
 	state.Following, state.Flushing = row.Bool(5), row.Bool(20)
 	end := pgwal.Point{Timeline: uint32(state.Position.Timeline), At: wal.Flushed}

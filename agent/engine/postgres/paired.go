@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
 )
 
 var _ engine.PairAware = (*Engine)(nil)

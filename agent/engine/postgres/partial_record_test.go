@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
 )
 
 // crashInsideRecord crashes a primary when it and its standbys have the beginning of a record, and returns its end.

@@ -12,13 +12,13 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/witnessd/witnessd/agent/dial"
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/rejoin"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 var _ engine.Prober = (*Engine)(nil)
@@ -63,7 +63,7 @@ func (e *Engine) probeRewind(ctx context.Context, peer engine.Peer) error {
 		Remedy: fmt.Sprintf("on %s, the first pg_hba.conf rule that matches must admit %s to database %s from this host, "+
 			"and the role needs CONNECT and a connection limit above 0", peer.Host, e.cfg.ReplicationUser, e.cfg.Database),
 	}
-	if errors.Is(refusal, rejoin.ErrRewindDenied) {
+	if errors.Is(refusal, checks.ErrRewindDenied) {
 		found.Remedy = "run witness-agent doctor --fix on the primary"
 	}
 	effect := "would need a clone"
@@ -124,8 +124,8 @@ func (e *Engine) tryRewind(ctx context.Context, peer engine.Peer) (refused bool,
 		return !sqlconn.Unreachable(err) && !sqlconn.OutOfConnections(err) && sqlconn.LoginRefused(err), err
 	}
 	defer sqlconn.CloseConn(ctx, conn)
-	err = rejoin.Source{Host: peer.Host, Conn: conn}.TryRewind(ctx)
-	return errors.Is(err, rejoin.ErrRewindDenied), err
+	err = checks.RejoinSource{Host: peer.Host, Conn: conn}.TryRewind(ctx)
+	return errors.Is(err, checks.ErrRewindDenied), err
 }
 
 func (e *Engine) dialForProbe(ctx context.Context, peer engine.Peer, replication bool) (*pgconn.PgConn, error) {
@@ -150,7 +150,7 @@ func (e *Engine) tryReplication(ctx context.Context, peer engine.Peer) error {
 		return err
 	case background.IsDiskFault(err):
 		// No login was tried, and a PartnerError means that the partner was reached.
-		port, unreachable := dial.Context(ctx, "tcp", peer.Address)
+		port, unreachable := socket.Dial(ctx, "tcp", peer.Address)
 		if unreachable != nil {
 			return unreachable
 		}

@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // selfSigned writes NAME.crt and NAME.key into the data directory.
@@ -37,7 +37,7 @@ func (h *host) selfSigned(name string, notAfter time.Time) {
 	check(h.t, err)
 	private, err := x509.MarshalECPrivateKey(key)
 	check(h.t, err)
-	files, err := owner.Open(h.cfg.DataDir, h.user)
+	files, err := dbuser.Open(h.cfg.DataDir, h.user)
 	check(h.t, err)
 	defer files.Close()
 	check(h.t, files.Ensure(name+".crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
@@ -52,7 +52,7 @@ func TestProbePartner(t *testing.T) {
 	check(t, b.ProbePartner(timeoutContext(t, eventTimeout), a.asPeer()))
 
 	closed := b.asPeer()
-	closed.Address = ports.For(t)
+	closed.Address = testenv.AddressFor(t)
 	if err := a.ProbePartner(timeoutContext(t, eventTimeout), closed); err == nil ||
 		errors.Is(err, engine.ErrLoginRefused) {
 		t.Errorf("a closed port: %v", err)

@@ -12,12 +12,12 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/test/hang"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // TestPasswordFromPartner checks that a mirror with a missing or outdated password gets it from the primary's agent. A
@@ -47,8 +47,8 @@ func TestPasswordFromPartner(t *testing.T) {
 		if !sqlconn.HasCode(err, sqlconn.CodeNoPassword) { // The reload may not have taken effect yet.
 			return errors.Join(errors.New("not refused"), err)
 		}
-		if strings.Contains(err.Error(), "wrong-secret") || fsutil.Exists(file) {
-			t.Errorf("%v; kept: %v", err, fsutil.Exists(file))
+		if strings.Contains(err.Error(), "wrong-secret") || filesys.Exists(file) {
+			t.Errorf("%v; kept: %v", err, filesys.Exists(file))
 		}
 		return nil
 	})
@@ -73,7 +73,7 @@ func TestPasswordFromPartner(t *testing.T) {
 	info, err := os.Stat(file)
 	check(t, err)
 	if want := line + "of\\:db1\\\\\n" + others; string(text) != want ||
-		info.Mode().Perm() != 0o600 || owner.Of(info, owner.User{}).UID != b.user.UID {
+		info.Mode().Perm() != 0o600 || dbuser.Of(info, dbuser.User{}).UID != b.user.UID {
 		t.Errorf("%v %q, want %q", info.Mode(), text, want)
 	}
 	if state := b.observeState(); state.Role != engine.RoleMirror {
@@ -146,7 +146,7 @@ func TestPasswordFileOnABadDisk(t *testing.T) {
 	a, b := newPair(t, func(c *Config) { c.ReplicationPassfile = filepath.Join(c.SocketDir, "pass") })
 	check(t, errors.Join(a.inst.KeepPassword("", "secret"), b.inst.KeepPassword("", "secret")))
 	b.awaitPairReady()
-	restore := hang.File(t, b.cfg.ReplicationPassfile)
+	restore := testenv.HangFile(t, b.cfg.ReplicationPassfile)
 	b.awaitNotReady("promote_end_recovery", b.cfg.ReplicationPassfile+": the disk does not respond")
 	restore()
 	b.awaitPairReady()

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // pgCtl runs pg_ctl on the host's data and returns how long it took.

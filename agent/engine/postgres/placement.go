@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
 )
 
 // Placement implements [engine.Placer].

@@ -8,11 +8,11 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // restorePointColumns writes a restore point, and suppresses its line in the server log. It is a WAL record that
@@ -69,7 +69,7 @@ const templateDialTimeout = time.Second
 // clients wait for it.
 func dialProbeAwayFromSlots(ctx context.Context, in *instance.Instance, r *postmaster.Run) (*pgconn.PgConn, error) {
 	conn, err := dialProbe(ctx, in, r)
-	if err != nil || !logical.HasFailoverSlots(in) {
+	if err != nil || !checks.HasFailoverSlots(in) {
 		return conn, err
 	}
 	if rows, _ := sqlconn.Query(ctx, conn, "select 1 where "+hasSlotSQL); len(rows) == 0 {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
 )
 
 func TestProbesAreInvisible(t *testing.T) {
@@ -30,7 +30,7 @@ func TestProbesAreInvisible(t *testing.T) {
 			t.Error("the probe returned before its WAL was on disk")
 		}
 	}
-	if logical.HasFailoverSlots(a.inst) && a.queryValue(nextXIDSQL) != xid {
+	if checks.HasFailoverSlots(a.inst) && a.queryValue(nextXIDSQL) != xid {
 		t.Error("the probes have committed, so pg_upgrade would refuse the slot")
 	}
 	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))

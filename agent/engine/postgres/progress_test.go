@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/internal/hosthealth"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
 
 func (h *host) wantProgress(when string, want hosthealth.Progress) {

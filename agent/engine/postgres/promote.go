@@ -14,49 +14,48 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/archive"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // newPromotePlan lists the steps of Promote, which are the same from every state: promote a standby that holds
 // all commits, restore standby.signal, verify that a commit waits, and only then hold commits for the peer. No
 // commit can be acknowledged before that last step.
 func (e *Engine) newPromotePlan() *plan {
-	return emergency.NewPlan(emergency.Promote,
-		emergency.Required("start_server", e.checkStart, e.startForPromotion),
-		emergency.Required("hold_first_commit", e.checkFirstCommit,
+	return supervisor.NewPlan(supervisor.Promote,
+		supervisor.Required("start_server", e.checkStart, e.startForPromotion),
+		supervisor.Required("hold_first_commit", e.checkFirstCommit,
 			onStandby(unlessLocked(e.verifyFirstHold, e.reloadFirstHold))),
-		emergency.Required("replay_wal", e.checkReplay, onStandby(unlessLocked(e.checkMarks, e.checkMarksInFiles))),
-		emergency.Required("end_recovery", e.checkEndRecovery, onStandby(unlessLocked(e.endRecovery, e.signalPromotion))),
+		supervisor.Required("replay_wal", e.checkReplay, onStandby(unlessLocked(e.checkMarks, e.checkMarksInFiles))),
+		supervisor.Required("end_recovery", e.checkEndRecovery, onStandby(unlessLocked(e.endRecovery, e.signalPromotion))),
 		// PostgreSQL removes the file when it ends recovery.
-		emergency.Required("standby_signal",
+		supervisor.Required("standby_signal",
 			func(context.Context, *attempt) error { return e.checkNewStandbySignal() }, e.ensureStandbySignal),
-		emergency.Required("hold_commits", e.checkReload, e.holdAfterPromotion),
+		supervisor.Required("hold_commits", e.checkReload, e.holdAfterPromotion),
 
 		// These can wait for the disk, so they must not take the connection that releases commits. The mirror may have
 		// been replaced by the time they are retried. Until the slot exists, wal_keep_size retains the mirror's WAL.
-		emergency.Deferred("create_slot", func(ctx context.Context, a *attempt) error {
+		supervisor.Deferred("create_slot", func(ctx context.Context, a *attempt) error {
 			return e.retainWAL(ctx, e.warningConn.Bind(a.run), e.currentReceiver())
 		}),
-		emergency.Deferred("timeline_history", func(ctx context.Context, a *attempt) error {
+		supervisor.Deferred("timeline_history", func(ctx context.Context, a *attempt) error {
 			return archive.FillSkipped(ctx, e.inst, e.warningConn.Bind(a.run))
 		}),
-		emergency.Deferred("replica_slots", func(ctx context.Context, a *attempt) error {
+		supervisor.Deferred("replica_slots", func(ctx context.Context, a *attempt) error {
 			e.replicas.PreparePrimary(ctx, a.run, e.warningConn.Bind(a.run))
 			return nil
 		}),
-		emergency.Deferred("drop_former_slots", func(ctx context.Context, a *attempt) error {
+		supervisor.Deferred("drop_former_slots", func(ctx context.Context, a *attempt) error {
 			return e.dropFormerSlots(ctx, e.warningConn.Bind(a.run), e.currentReceiver())
 		}),
-		emergency.Deferred("restart_gate", e.repairGate),
-		emergency.Deferred("reserve_space", func(_ context.Context, a *attempt) error { return e.reserveSpare(a.run) }),
-		emergency.Deferred("end_first_start", e.endFirstStart),
+		supervisor.Deferred("restart_gate", e.repairGate),
+		supervisor.Deferred("reserve_space", func(_ context.Context, a *attempt) error { return e.reserveSpare(a.run) }),
+		supervisor.Deferred("end_first_start", e.endFirstStart),
 	)
 }
 
@@ -87,7 +86,7 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 }
 
 // onStandby wraps an action so that it is skipped if the server is already a primary.
-func onStandby(action emergency.Func[*attempt]) emergency.Func[*attempt] {
+func onStandby(action supervisor.Func[*attempt]) supervisor.Func[*attempt] {
 	return func(ctx context.Context, a *attempt) error {
 		if !a.wasStandby {
 			return nil
@@ -133,7 +132,7 @@ func (e *Engine) checkStart(ctx context.Context, a *attempt) error {
 // checkRestart fails if the server's configuration would keep it from starting again.
 func (e *Engine) checkRestart(ctx context.Context, a *attempt) error {
 	if _, err := e.plainCommits(ctx); err != nil {
-		return emergency.WithRemedy(err, "correct the configuration")
+		return supervisor.WithRemedy(err, "correct the configuration")
 	}
 	rows, err := a.ask(ctx, `select current_setting('hba_file'), line_number, error from pg_hba_file_rules()
 		where type is null order by line_number limit 1`)
@@ -142,7 +141,7 @@ func (e *Engine) checkRestart(ctx context.Context, a *attempt) error {
 	} else if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Severity == "ERROR" {
 		err = fmt.Errorf("%w: %w", errCannotStart, err) // The server cannot read the file.
 	}
-	return emergency.WithRemedy(err, "correct pg_hba.conf")
+	return supervisor.WithRemedy(err, "correct pg_hba.conf")
 }
 
 // checkReplay fails if the standby is behind its high-water mark, or if sessions that block replay could not be
@@ -245,7 +244,7 @@ func (e *Engine) reserveTimeline(ctx context.Context, a *attempt, readOwn func()
 // holdConsumers makes the consumers of a standby's failover slots wait from the moment of its promotion, because the
 // former primary may still take over again.
 func (e *Engine) holdConsumers(ctx context.Context, r *postmaster.Run) error {
-	if needed, err := logical.NeedsHold(ctx, e.inst, e.actionConn.Bind(r)); !needed {
+	if needed, err := checks.NeedsLogicalHold(ctx, e.inst, e.actionConn.Bind(r)); !needed {
 		return err
 	}
 	return e.applySettings(ctx, r, pgconf.RunSettings{Commits: pgconf.HeldForNobody})
@@ -258,7 +257,7 @@ func (e *Engine) verifyFirstHold(ctx context.Context, a *attempt) error {
 	const sql = `select current_setting('synchronous_standby_names'), exists (
 		select from pg_stat_get_activity(null) where backend_type = 'checkpointer'
 		and (wait_event is not null or backend_start < clock_timestamp() - interval '2 seconds'))`
-	ctx, cancel := context.WithTimeoutCause(ctx, timeouts.Scale(ctx, 3*time.Second),
+	ctx, cancel := context.WithTimeoutCause(ctx, engine.ScaleTimeout(ctx, 3*time.Second),
 		errors.New("the checkpointer is not idle"))
 	defer cancel()
 	for {

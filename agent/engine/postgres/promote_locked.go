@@ -10,12 +10,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // A standby replays its primary's exclusive locks, such as those of VACUUM FULL. If the primary is lost while it holds
@@ -25,7 +25,7 @@ import (
 const checkpointerReloadDelay = time.Second
 
 // unlessLocked returns a step that runs usual, and runs alternative from the first lock wait of an attempt on.
-func unlessLocked(usual, alternative emergency.Func[*attempt]) emergency.Func[*attempt] {
+func unlessLocked(usual, alternative supervisor.Func[*attempt]) supervisor.Func[*attempt] {
 	return func(ctx context.Context, a *attempt) error {
 		if !a.isLocked {
 			err := usual(ctx, a)
@@ -73,7 +73,7 @@ func (e *Engine) checkMarksInFiles(ctx context.Context, a *attempt) error {
 	}
 	history, err := e.walDir(c.SegmentSize).FindRecoveryEnd(ctx, c)
 	if err == nil {
-		err = e.compareMarks(a.peer, walend.End{SystemID: c.SystemID, History: history})
+		err = e.compareMarks(a.peer, pgwal.End{SystemID: c.SystemID, History: history})
 	}
 	if err != nil {
 		return fmt.Errorf("%w, and its WAL does not prove it complete: %s", sqlconn.ErrLocked, err.Error())
@@ -90,7 +90,7 @@ func (e *Engine) signalPromotion(ctx context.Context, a *attempt) error {
 	if err != nil {
 		return err
 	}
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return fmt.Errorf("end recovery: %w", err)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
 )
 
 // TestPromoteBehindCatalogLock loses a primary that holds a lock on a catalog, which the standby has replayed. A

@@ -8,14 +8,14 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // attempt is the state shared by the steps of one promotion, release, handover or dry run.
@@ -38,7 +38,7 @@ type attempt struct {
 	files checks.ConfigRows
 }
 
-type plan = emergency.Plan[*attempt]
+type plan = supervisor.Plan[*attempt]
 
 // readinessWarnings returns the result of the latest dry run of the paths that this role may need, and the deferred
 // steps that are failing. It never waits.
@@ -88,14 +88,14 @@ func (e *Engine) dryRun(ctx context.Context, r *postmaster.Run, role engine.Role
 }
 
 // checkFunctions fails unless the agent's role may call all of the given functions.
-func (e *Engine) checkFunctions(signatures string) emergency.Func[*attempt] {
+func (e *Engine) checkFunctions(signatures string) supervisor.Func[*attempt] {
 	return func(ctx context.Context, a *attempt) error {
 		rows, err := a.ask(ctx, `select f from unnest(string_to_array($1, ' ')) f
 			where not has_function_privilege(f, 'execute')`, signatures)
 		if err != nil || len(rows) == 0 {
 			return err
 		}
-		return emergency.WithRemedy(errors.New("the agent may not call "+rows[0].Text(0)),
+		return supervisor.WithRemedy(errors.New("the agent may not call "+rows[0].Text(0)),
 			"make the role "+e.cfg.Superuser+" a superuser")
 	}
 }

@@ -9,10 +9,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
 )
 
 // reconnectTimeout bounds the change of a standby's TLS parameters, including the wait for its replay.
@@ -21,7 +20,7 @@ const reconnectTimeout = time.Second
 // updateReceiverTLS makes a standby that streams from peer reconnect, if its TLS parameters are outdated. Commits wait
 // for no longer than the new connection takes.
 func (e *Engine) updateReceiverTLS(ctx context.Context, peer engine.Peer) error {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, reconnectTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, reconnectTimeout))
 	defer cancel()
 	r := e.lastRun()
 	if r == nil || !r.Alive() || !r.Governed() {

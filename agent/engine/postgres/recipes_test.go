@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
 )
 
 // readRecipe returns the lines of a guide from the one that begins with first, up to the text end.
@@ -34,7 +34,7 @@ func (h *host) runScript(script string) {
 	_, port, err := net.SplitHostPort(h.cfg.Listen)
 	check(h.t, err)
 	cmd := exec.CommandContext(timeoutContext(h.t, eventTimeout), "sh", "-ec", script)
-	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: owner.AwaitCredential(h.user)}
+	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: dbuser.AwaitCredential(h.user)}
 	cmd.Env = []string{
 		"PATH=" + h.inst.BinDir() + ":/usr/bin:/bin", "PGHOST=" + h.cfg.SocketDir, "PGPORT=" + port,
 		"PGUSER=" + h.cfg.Superuser,

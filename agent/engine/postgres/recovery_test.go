@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // followCountingClones calls Follow until it succeeds, as an agent does, and returns how many calls cloned.

@@ -15,15 +15,15 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/rejoin"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const (
@@ -40,7 +40,7 @@ type fileScan struct {
 }
 
 type scanResult struct {
-	rejoin.Files
+	checks.RejoinFiles
 	err error
 	// Only a full scan measures a clone, and the bytes of saved directories that the clone may delete.
 	layout   cloneLayout
@@ -57,7 +57,7 @@ func (e *Engine) latestScan(ctx context.Context, r *postmaster.Run, s *fileScan,
 	s.last, _ = s.poller.Latest(ctx, background.Check[scanResult]{
 		Interval: interval, Timeout: scanTimeout, StaleTimeout: scanTimeout, Start: e.checkStarter(r.Gone),
 		Run: func(ctx context.Context) (result scanResult) {
-			if result.Files, result.err = rejoin.Scan(ctx, e.inst, full); full && result.err == nil {
+			if result.RejoinFiles, result.err = checks.ScanRejoinFiles(ctx, e.inst, full); full && result.err == nil {
 				result.layout, result.prunable, result.err = e.measureClone(ctx)
 			}
 			if !r.Alive() { // A rejoin may have moved the directory.
@@ -74,8 +74,8 @@ func (e *Engine) rejoinWarnings(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
 	quick, full := e.latestScan(ctx, r, &e.quickScan, false), e.latestScan(ctx, r, &e.fullScan, true)
-	found, err := rejoin.SenderWarnings(ctx, ask)
-	found = append(found, rejoin.FileWarnings(e.inst, slices.Concat(quick.Inaccessible, full.Inaccessible))...)
+	found, err := checks.SenderWarnings(ctx, ask)
+	found = append(found, checks.FileWarnings(e.inst, slices.Concat(quick.Inaccessible, full.Inaccessible))...)
 	why := e.findCloneObstacle(full)
 	if e.health.rewind.cloneBlocked.Store(why != ""); why != "" {
 		found = append(found, warning.CloneImpossible.With("this host could not be cloned again: "+why,
@@ -90,11 +90,11 @@ func (e *Engine) findCloneObstacle(scan scanResult) string {
 		return ""
 	}
 	layout, parent := scan.layout, filepath.Dir(e.cfg.DataDir)
-	dropped := func(t tablespace) bool { return !fsutil.Exists(e.inst.Path("pg_tblspc/" + t.oid)) }
+	dropped := func(t tablespace) bool { return !filesys.Exists(e.inst.Path("pg_tblspc/" + t.oid)) }
 	layout.spaces = slices.DeleteFunc(slices.Clone(layout.spaces), dropped)
 	needs := layout.requiredSpace(parent)
 	needs[parent] -= scan.prunable
-	lacks, err := fsutil.FindShortage(needs, false)
+	lacks, err := filesys.FindShortage(needs, false)
 	switch err = cmp.Or(e.checkCloneDirs(layout), err); {
 	case err != nil:
 		return err.Error()
@@ -106,7 +106,7 @@ func (e *Engine) findCloneObstacle(scan scanResult) string {
 
 // checkRewind returns errNoRewind if pg_rewind would fail halfway, which would leave the data unusable.
 func (f *follower) checkRewind(ctx context.Context, conn *pgconn.PgConn) error {
-	why, err := rejoin.Source{Host: f.peer.Host, Conn: conn}.FindRewindObstacle(ctx, f.inst)
+	why, err := checks.RejoinSource{Host: f.peer.Host, Conn: conn}.FindRewindObstacle(ctx, f.inst)
 	if why != "" {
 		return fmt.Errorf("%w: %s", errNoRewind, why)
 	}
@@ -130,7 +130,7 @@ func (f *follower) checkBackupSource(ctx context.Context, conn *pgconn.PgConn) e
 			f.cfg.Superuser)
 	}
 	if f.cfg.Rejoin.CloneCommand != "" ||
-		!errors.Is(rejoin.Source{Host: f.peer.Host, Conn: conn}.CheckReadable(ctx), rejoin.ErrUnreadable) {
+		!errors.Is(checks.RejoinSource{Host: f.peer.Host, Conn: conn}.CheckReadable(ctx), checks.ErrUnreadable) {
 		return nil
 	}
 	params, err := f.inst.ToolConninfo(ctx, f.peer.Address, sqlconn.CloneName)
@@ -178,7 +178,7 @@ func (f *follower) checkOwnData(ctx context.Context, data engine.Data, why strin
 		return fmt.Errorf("%w: %s", engine.ErrForeign, why)
 	}
 	own, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
-	if err != nil && !f.reclone && fsutil.Exists(f.inst.Path(controlFile)) {
+	if err != nil && !f.reclone && filesys.Exists(f.inst.Path(controlFile)) {
 		return fmt.Errorf("%w; %s", err, recloneRemedy)
 	}
 	if err != nil || own.Damaged && f.reclone {
@@ -216,7 +216,7 @@ func (f *follower) repairOwn(clone string) error {
 // measureClone returns the layout of a clone of this host's data, and the bytes that the clone could free first.
 func (e *Engine) measureClone(ctx context.Context) (layout cloneLayout, prunable int64, err error) {
 	measure := func(dir string) int64 {
-		size, _ := fsutil.DirSize(ctx, e.inst.Path(dir)+"/") // It fails only with ctx.
+		size, _ := filesys.DirSize(ctx, e.inst.Path(dir)+"/") // It fails only with ctx.
 		return int64(size)
 	}
 	layout.size = measure("base")

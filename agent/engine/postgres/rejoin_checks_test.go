@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/rejoin"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
 )
 
 func wantErrorText(t *testing.T, err error, want string) {
@@ -36,7 +36,7 @@ func TestRejoinAndRestartWarnings(t *testing.T) {
 	t.Parallel()
 	a, _ := serveAlone(t)
 	a.runShell("touch server.key pg_stat_tmp/skipped && chmod 400 server.key && chmod 0 pg_stat_tmp/skipped")
-	if files, err := rejoin.Scan(t.Context(), a.inst, false); err != nil || len(files.Inaccessible) > 0 ||
+	if files, err := checks.ScanRejoinFiles(t.Context(), a.inst, false); err != nil || len(files.Inaccessible) > 0 ||
 		files.Visited > 200 {
 		t.Errorf("a quick scan of harmless files: %+v, %v", files, err)
 	}

@@ -14,14 +14,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // TestThrottledClone checks that a clone honors clone_rate and reports its progress throughout.
@@ -112,7 +112,7 @@ func TestTablespaces(t *testing.T) {
 		check(t, err)
 		for _, target := range links {
 			if !strings.HasSuffix(target, instance.DivergedInfix+strings.SplitN(kept[1], instance.DivergedInfix, 2)[1]) ||
-				!fsutil.Exists(target) {
+				!filesys.Exists(target) {
 				t.Errorf("the replaced copy's tablespace is at %s", target)
 			}
 		}
@@ -139,14 +139,14 @@ func TestInterruptedCloneTablespaces(t *testing.T) {
 	}
 	for _, left := range []string{instance.CloningSuffix, instance.ClonedSuffix} {
 		f := clone()
-		if !fsutil.Exists(filepath.Join(place, "PG_15")) {
+		if !filesys.Exists(filepath.Join(place, "PG_15")) {
 			t.Fatal("the tablespace is not at its preferred path")
 		}
 		if left == instance.ClonedSuffix {
 			check(t, os.Rename(dir, h.cfg.DataDir+left))
 		}
 		check(t, f.removeClone(h.cfg.DataDir+left))
-		if fsutil.Exists(place) || fsutil.Exists(h.cfg.DataDir+left) {
+		if filesys.Exists(place) || filesys.Exists(h.cfg.DataDir+left) {
 			t.Errorf("left behind by a clone that ended as %s", left)
 		}
 	}
@@ -155,7 +155,7 @@ func TestInterruptedCloneTablespaces(t *testing.T) {
 	check(t, os.MkdirAll(filepath.Join(place, "PG_15"), 0o700))
 	check(t, f.writeCloneMark(place, h.cfg.DataDir+" another time\n"))
 	check(t, f.removeClone(dir))
-	if !fsutil.Exists(filepath.Join(place, "PG_15")) {
+	if !filesys.Exists(filepath.Join(place, "PG_15")) {
 		t.Error("a foreign tablespace was deleted")
 	}
 }
@@ -235,29 +235,29 @@ func TestNoRoom(t *testing.T) {
 	}
 	fill(filepath.Join(disk, "other"), 90<<20)
 	err = b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
-	if !errors.Is(err, copies.ErrNoSpace) || !strings.Contains(err.Error(), "MB in "+disk) ||
+	if !errors.Is(err, datadir.ErrNoSpace) || !strings.Contains(err.Error(), "MB in "+disk) ||
 		!strings.Contains(err.Error(), "MB are free") {
 		t.Fatalf("got %v", err)
 	}
 	t.Log(err)
-	if !fsutil.Exists(kept) || fsutil.Exists(b.cfg.DataDir+instance.CloningSuffix) {
+	if !filesys.Exists(kept) || filesys.Exists(b.cfg.DataDir+instance.CloningSuffix) {
 		t.Error("files were changed")
 	}
 	check(t, os.Remove(filepath.Join(disk, "other")))
 	fill(filepath.Join(kept, "old"), 90<<20)
-	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, copies.ErrNoSpace) ||
-		!fsutil.Exists(kept) {
+	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, datadir.ErrNoSpace) ||
+		!filesys.Exists(kept) {
 		t.Errorf("a directory that must be kept: %v", err)
 	}
 	b.editConfig().Rejoin.KeepDiverged = 0
-	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, copies.ErrNoSpace) ||
-		!fsutil.Exists(kept) {
+	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, datadir.ErrNoSpace) ||
+		!filesys.Exists(kept) {
 		t.Errorf("a directory that may be the only copy: %v", err)
 	}
 	proof := walreport.Summary{Discarded: walreport.Discarded{Time: "t", Directory: kept, Verified: true}}
 	check(t, b.savedStore().Summarize(kept, proof.Describe("")))
 	b.becomeMirror(a)
-	if fsutil.Exists(kept) {
+	if filesys.Exists(kept) {
 		t.Error("a prunable directory still exists")
 	}
 }

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // rejoin makes the host a mirror and checks that it is promotable.
@@ -160,7 +160,7 @@ func TestClone(t *testing.T) {
 	}
 	a.awaitRows("2")
 	first := a.savedDirs()
-	if len(first) != 1 || !fsutil.Exists(filepath.Join(first[0], "PG_VERSION")) {
+	if len(first) != 1 || !filesys.Exists(filepath.Join(first[0], "PG_VERSION")) {
 		t.Fatalf("kept %v", first)
 	}
 	if s := a.readSummary(); s.Committed == 0 || s.Incomplete != "" {
@@ -243,7 +243,7 @@ func TestForeign(t *testing.T) {
 		}
 	}
 	refused("another database system")
-	if !fsutil.Exists(b.inst.Path("PG_VERSION")) || fsutil.Exists(b.inst.Path(pgconf.StandbySignal)) {
+	if !filesys.Exists(b.inst.Path("PG_VERSION")) || filesys.Exists(b.inst.Path(pgconf.StandbySignal)) {
 		t.Error("it was modified")
 	}
 
@@ -254,7 +254,7 @@ func TestForeign(t *testing.T) {
 	if got := b.observeState(); got.Data != engine.DataUnknown || got.Promotable {
 		t.Errorf("a directory of something else: %+v", got)
 	}
-	if !fsutil.Exists(b.inst.Path("letters.txt")) {
+	if !filesys.Exists(b.inst.Path("letters.txt")) {
 		t.Error("it was deleted")
 	}
 

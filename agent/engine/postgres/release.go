@@ -13,22 +13,22 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // newReleasePlan lists the steps of ReleaseCommits. No other host may serve while commits are released, so the rest of
 // the restart gate can wait; HoldCommits requires it again.
 func (e *Engine) newReleasePlan() *plan {
-	return emergency.NewPlan(emergency.Release,
-		emergency.Required("standby_signal", e.checkStandbySignal, e.ensureStandbySignal),
-		emergency.Required("reload_settings", e.checkReload, e.reloadReleased),
-		emergency.Required("wake_commits", e.checkFunctions("pg_cancel_backend(integer)"), e.wakeCommits),
-		emergency.Deferred("restart_gate", e.repairGate),
+	return supervisor.NewPlan(supervisor.Release,
+		supervisor.Required("standby_signal", e.checkStandbySignal, e.ensureStandbySignal),
+		supervisor.Required("reload_settings", e.checkReload, e.reloadReleased),
+		supervisor.Required("wake_commits", e.checkFunctions("pg_cancel_backend(integer)"), e.wakeCommits),
+		supervisor.Deferred("restart_gate", e.repairGate),
 	)
 }
 
@@ -74,7 +74,7 @@ func (e *Engine) releaseUnverified(ctx context.Context, r *postmaster.Run, refus
 	if r.Adopted.Load() {
 		err = e.releaseAdopted()
 	} else {
-		err = e.writeRunFile(pgconf.RunSettings{Commits: pgconf.NotHeld, Logical: logical.Released(e.inst)})
+		err = e.writeRunFile(pgconf.RunSettings{Commits: pgconf.NotHeld, Logical: checks.LogicalReleased(e.inst)})
 		if _, invalid := e.plainCommits(ctx); err == nil && errors.Is(invalid, errCannotStart) && e.validSettings(r) != "" {
 			err = e.freezeRunFile(ctx, r)
 		}
@@ -91,7 +91,7 @@ func (e *Engine) releaseUnverified(ctx context.Context, r *postmaster.Run, refus
 
 // releaseAdopted appends to adopted.conf, because the other settings would need a query.
 func (e *Engine) releaseAdopted() error {
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (e *Engine) releaseAdopted() error {
 		return fmt.Errorf("read the settings of the adopted server: %w", err)
 	}
 	text = append(text, pgconf.Format([]pgconf.Setting{{Name: "synchronous_standby_names", Value: pgconf.NotHeld}})...)
-	text = append(text, pgconf.Format(logical.Released(e.inst))...)
+	text = append(text, pgconf.Format(checks.LogicalReleased(e.inst))...)
 	return files.Write(postmaster.AdoptedFile, text, 0o600, false)
 }
 

@@ -16,18 +16,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/agent/warning"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // The agent holds and releases commits by rewriting a file and reloading the server. Two things that have nothing to
@@ -68,7 +66,7 @@ func (e *Engine) writeRunFileWith(s pgconf.RunSettings, valid string) error {
 	if s.Upstream != "" {
 		e.forgetEarlyCrash() // From here on its WAL is the upstream's.
 	}
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}
@@ -88,7 +86,7 @@ func (e *Engine) writeRunFileWith(s pgconf.RunSettings, valid string) error {
 // rewriteRunFile is writeRunFile for a running server. On a full disk it does not leave freezing to repairReload,
 // because the first write frees the rest of the spare, and other writers take that space before the second.
 func (e *Engine) rewriteRunFile(ctx context.Context, r *postmaster.Run, s pgconf.RunSettings) error {
-	if owner.CheckFreeSpace(e.cfg.DataDir, spareSize) != nil {
+	if dbuser.CheckFreeSpace(e.cfg.DataDir, spareSize) != nil {
 		_, invalid := e.plainCommits(ctx)
 		valid := e.validSettings(r)
 		// If this write fails, the short file below makes an earlier frozen file the spare for repairReload.
@@ -103,7 +101,7 @@ func (e *Engine) rewriteRunFile(ctx context.Context, r *postmaster.Run, s pgconf
 // applySettings changes a running server's settings and waits until they are in effect.
 func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.RunSettings) error {
 	var err error
-	if s.Logical, err = logical.Settings(ctx, e.inst, r, e.actionConn.Bind(r), s.Commits); err != nil {
+	if s.Logical, err = checks.LogicalSettings(ctx, e.inst, r, e.actionConn.Bind(r), s.Commits); err != nil {
 		return err
 	}
 	if r.Adopted.Load() {
@@ -119,7 +117,7 @@ func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, timeouts.Scale(ctx, reloadTimeout), sqlconn.ErrNotTaken)
+	ctx, cancel := context.WithTimeoutCause(ctx, engine.ScaleTimeout(ctx, reloadTimeout), sqlconn.ErrNotTaken)
 	defer cancel()
 	for began, diagnosed := clock.Now(), false; ; {
 		other, err := e.pendingSetting(ctx, r, s.Pairs())
@@ -189,19 +187,19 @@ func (e *Engine) checkReload(_ context.Context, a *attempt) error {
 	switch last := a.files.Last("synchronous_standby_names"); {
 	case !a.files.Loadable():
 		if err := e.checkFreeze(r, a.files); err != nil {
-			return emergency.WithRemedy(err, "correct the file")
+			return supervisor.WithRemedy(err, "correct the file")
 		}
 		size += len(frozenBegin + e.validSettings(r) + frozenEnd)
 	case last.File != e.inst.Path(pgconf.RunFile) && last.File != r.AdoptedPath():
-		return emergency.WithRemedy(fmt.Errorf("synchronous_standby_names in %s overrides the agent's", last.File),
+		return supervisor.WithRemedy(fmt.Errorf("synchronous_standby_names in %s overrides the agent's", last.File),
 			"remove it there, and keep the agent's include the last line of "+e.inst.AdminFile())
 	}
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}
 	defer files.Close()
-	return emergency.WithRemedy(files.CheckWrite(r.SettingsFile(), size), storageRemedy)
+	return supervisor.WithRemedy(files.CheckWrite(r.SettingsFile(), size), storageRemedy)
 }
 
 // checkAutoConf fails if ALTER SYSTEM overrides the agent's synchronous_standby_names.
@@ -265,7 +263,7 @@ func (e *Engine) thawRunFile(r *postmaster.Run) error {
 }
 
 func (e *Engine) editRunFile(edit func(string) string) error {
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}
@@ -303,7 +301,7 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *postmaster.Run, files ch
 		e.health.expireLogin()
 	}
 	if name := e.inst.StateFile(agentfile.Settings); save && name != "" {
-		err := safefile.Replace(name, []byte(valid), false)
+		err := filesys.Replace(name, []byte(valid), false)
 		if err != nil {
 			e.log.WarnContext(ctx, "could not save the last valid settings for the agent's next start", slog.Any("error", err))
 		}
@@ -329,7 +327,7 @@ func (e *Engine) validSettings(r *postmaster.Run) string {
 func (e *Engine) reserveSpare(r *postmaster.Run) error {
 	e.gating.RLock() // LetGo removes the spares with the gate.
 	defer e.gating.RUnlock()
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
 )
 
 // TestRemoteApply checks that with remote_apply in any scope, a mirror's confirmed position stops with its replay

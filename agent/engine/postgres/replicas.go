@@ -7,13 +7,12 @@ import (
 	"os"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/replicas"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/archive"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/slots"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 var _ engine.Replicator = (*Engine)(nil)
@@ -29,12 +28,12 @@ const replicasSQL = `current_setting('max_wal_senders'), current_setting('max_re
 // observeReplicas completes the state of a server whose role is known, and starts the upkeep that is due.
 func (e *Engine) observeReplicas(ctx context.Context, r *postmaster.Run, row sqlconn.Row, state *engine.State) {
 	number := func(i int) int { return pgconf.WholeNumber(row.Text(i)) }
-	state.MaxReplicas, state.ReplicaLimit = replicas.Capacity(number(0), number(1), number(2))
+	state.MaxReplicas, state.ReplicaLimit = slots.Capacity(number(0), number(1), number(2))
 	if e.unpaired.Load() || !e.replicas.Observe(state, row.Bool(3)) {
 		return
 	}
 	e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, replicas.RoundTimeout)
+		ctx, cancel := context.WithTimeout(ctx, slots.RoundTimeout)
 		defer cancel()
 		e.replicas.Maintain(ctx, r, e.warningConn.Bind(r))
 	})
@@ -49,7 +48,7 @@ func (e *Engine) dropKeepSlot(ctx context.Context) error {
 	r, err := e.currentRun()
 	for _, name := range append([]string{slots.Keep, slots.Unarchived}, e.cfg.BackupSlots...) {
 		switch dir := e.inst.Path("pg_replslot/" + name); {
-		case err != nil || !fsutil.Exists(dir):
+		case err != nil || !filesys.Exists(dir):
 		case r == nil:
 			err = e.user.Do(func() error { return os.RemoveAll(dir) })
 		case name == slots.Keep, name == slots.Unarchived:

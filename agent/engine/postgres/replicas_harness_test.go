@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/slots"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // group is a pair with replicas. It calls the engines as their agents would.
@@ -69,13 +69,13 @@ func (g *group) peerOf(h *host) engine.Peer {
 }
 
 // publish gives every host the topology, with the primary's report.
-func (g *group) publish(report hold.Shown) {
+func (g *group) publish(report lease.Shown) {
 	for _, self := range g.hosts {
 		t := engine.Topology{Pair: self.asPeer().Pair, Self: self.name, Primary: g.primary.name, Mirror: g.mirror.name}
 		for _, h := range g.hosts {
-			entry := engine.Host{Peer: hold.Peer{Host: h.name, Instance: "main", ServiceAddress: h.Address()}}
+			entry := engine.Host{Peer: lease.Peer{Host: h.name, Instance: "main", ServiceAddress: h.Address()}}
 			if h == g.primary {
-				entry.Reported = &hold.Observation{Shown: report}
+				entry.Reported = &lease.Observation{Shown: report}
 			}
 			t.Hosts = append(t.Hosts, entry)
 		}
@@ -90,7 +90,7 @@ func (g *group) publish(report hold.Shown) {
 func (g *group) promote(primary, mirror *host) {
 	g.t.Helper()
 	g.primary, g.mirror = primary, mirror
-	g.publish(hold.Shown{})
+	g.publish(lease.Shown{})
 	peer := g.peerOf(primary)
 	peer.Alone = true
 	check(g.t, primary.Promote(timeoutContext(g.t, eventTimeout), peer))
@@ -110,7 +110,7 @@ func (g *group) releaseCommits() {
 func (g *group) exchange(mirror *host) {
 	g.t.Helper()
 	g.mirror = mirror
-	g.publish(hold.Shown{})
+	g.publish(lease.Shown{})
 	peer := g.peerOf(g.primary)
 	peer.Alone, peer.KeepReleased = true, true
 	check(g.t, g.primary.Promote(timeoutContext(g.t, eventTimeout), peer))
@@ -126,7 +126,7 @@ func (g *group) upstreamOf(h *host) engine.Peer {
 // follow makes a host stream from the primary, and checks what that took: nothing, a start, a rewind or a clone.
 func (g *group) follow(h *host, want string) {
 	g.t.Helper()
-	g.publish(hold.Shown{})
+	g.publish(lease.Shown{})
 	g.primary.awaitState("ready for replicas", func(s engine.State) bool { return !s.ReplicasWait })
 	took, run := "nothing", h.observeState().Run
 	eventually(g.t, h.name+" follows "+g.primary.name, func() error {

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/slots"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const insertSQL = "insert into t values (1)"
@@ -60,7 +60,7 @@ func TestReplicaExchangeAndRemoval(t *testing.T) {
 	g.awaitSlots(a, c.slot())
 	g.awaitSlots(c)
 	stopped, err := b.Retire(timeoutContext(t, eventTimeout), g.peerOf(b))
-	if left := fsutil.Subdirectories(b.inst.Path("pg_replslot"), ""); err != nil || !stopped || len(left) > 0 {
+	if left := filesys.Subdirectories(b.inst.Path("pg_replslot"), ""); err != nil || !stopped || len(left) > 0 {
 		t.Errorf("Retire = %v, %v, and left the slots %v", stopped, err, left)
 	}
 }
@@ -72,7 +72,7 @@ func TestStuckReplicasDoNotDelayHandOver(t *testing.T) {
 	g, a, b, c := newGroup(t)
 	d := newHost(t, newBase(t), "d", func(cfg *Config) { cfg.Rejoin.CloneRate = "32k" })
 	g.hosts = append(g.hosts, d)
-	g.publish(hold.Shown{})
+	g.publish(lease.Shown{})
 	cloned, upstream := make(chan error, 1), g.upstreamOf(d)
 	go func() { cloned <- d.Follow(t.Context(), upstream, nil) }()
 	g.awaitValue(a, "select count(*) from pg_stat_progress_basebackup where backup_streamed > 0", "1")
@@ -143,7 +143,7 @@ func TestAbsentReplica(t *testing.T) {
 		t.Errorf("a replica affects its pair: %+v", w)
 	}
 	for _, h := range []*host{a, b} {
-		if fsutil.Exists(h.inst.Path("pg_wal/" + needed)) {
+		if filesys.Exists(h.inst.Path("pg_wal/" + needed)) {
 			t.Errorf("%s retains %s beyond its limit", h.name, needed)
 		}
 		g.awaitValue(h, keepAfter(start), "t")
@@ -169,7 +169,7 @@ func TestReplicaAheadOfNewPrimary(t *testing.T) {
 	w := b.startWaitingCommit("insert into t values (2), (3)")
 	g.reconnect(c)
 	c.awaitState("the new timeline's history", func(engine.State) bool {
-		return fsutil.Exists(c.inst.Path("pg_wal/" + pgwal.HistoryName(3)))
+		return filesys.Exists(c.inst.Path("pg_wal/" + pgwal.HistoryName(3)))
 	})
 	f := &follower{Engine: c.Engine, peer: g.upstreamOf(c)} // It streams for a moment after each reconnect.
 	if verified, err := f.verifyHistory(timeoutContext(t, eventTimeout), mustRun(t, c)); verified || err != nil {
@@ -313,7 +313,7 @@ func TestReplicaRules(t *testing.T) {
 	}
 
 	g.hosts = append(g.hosts, c)
-	g.publish(hold.Shown{})
+	g.publish(lease.Shown{})
 	// The first round loses its connection after it has written the rules.
 	run, lost := mustRun(t, a), false
 	a.replicas.Maintain(t.Context(), run, func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {

@@ -15,11 +15,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/servercert"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/servercert"
+	"github.com/witnessd/witnessd/agent/warning"
 	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // asLinkedPeer is asPeer with an agent that answers for its server's certificate.
@@ -113,7 +113,7 @@ func TestReplicationIsEncrypted(t *testing.T) {
 
 	check(t, b.LetGo(ctx))
 	b.awaitValue("show ssl", "off")
-	if fsutil.Exists(b.cfg.DataDir + agentfile.TLS) {
+	if filesys.Exists(b.cfg.DataDir + agentfile.TLS) {
 		t.Error("the certificate has outlasted the pair")
 	}
 }

@@ -18,13 +18,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // ensureGate durably installs the missing parts of the restart gate.
@@ -38,27 +37,27 @@ func (e *Engine) ensureStandbySignal(_ context.Context, a *attempt) error {
 		return nil
 	case !e.inst.HasGate(): // LetGo has removed the gate, and the server joins a new pair.
 		return e.ensureGate()
-	case !fsutil.Exists(e.inst.Path(pgconf.StandbySignal)):
+	case !filesys.Exists(e.inst.Path(pgconf.StandbySignal)):
 		return e.writeGate(writeStandbySignal)
 	}
 	return nil
 }
 
 func (e *Engine) checkStandbySignal(context.Context, *attempt) error {
-	if fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) && e.inst.HasGate() {
+	if filesys.Exists(e.inst.Path(pgconf.StandbySignal)) && e.inst.HasGate() {
 		return nil
 	}
 	return e.checkNewStandbySignal()
 }
 
 func (e *Engine) checkNewStandbySignal() error {
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}
 	defer files.Close()
 	if err := files.CheckWrite(pgconf.StandbySignal, 0); err != nil {
-		return emergency.WithRemedy(fmt.Errorf("create %s: %w", pgconf.StandbySignal, err), storageRemedy)
+		return supervisor.WithRemedy(fmt.Errorf("create %s: %w", pgconf.StandbySignal, err), storageRemedy)
 	}
 	return nil
 }
@@ -72,12 +71,12 @@ func (e *Engine) repairGate(ctx context.Context, _ *attempt) error {
 	return nil
 }
 
-func (e *Engine) writeGate(write func(*owner.Files) error) error {
+func (e *Engine) writeGate(write func(*dbuser.Files) error) error {
 	e.gating.RLock()
 	defer e.gating.RUnlock()
 	e.filling.Lock()
 	defer e.filling.Unlock()
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return fmt.Errorf("install the restart gate: %w", err)
 	}
@@ -88,14 +87,14 @@ func (e *Engine) writeGate(write func(*owner.Files) error) error {
 	return nil
 }
 
-func writeStandbySignal(files *owner.Files) error {
+func writeStandbySignal(files *dbuser.Files) error {
 	if files.Has(pgconf.StandbySignal) {
 		return nil
 	}
 	return files.Write(pgconf.StandbySignal, nil, 0o600, true)
 }
 
-func (e *Engine) fillGate(files *owner.Files) error {
+func (e *Engine) fillGate(files *dbuser.Files) error {
 	if err := writeStandbySignal(files); err != nil {
 		return err
 	}
@@ -128,7 +127,7 @@ type gateParts struct {
 // tryGate calls put to install the gate for a server that the agent did not start. On failure it removes the new parts,
 // so that the server behaves as before, also after a reload or restart.
 func (e *Engine) tryGate(ctx context.Context, r *postmaster.Run, put func() error) error {
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}
@@ -149,7 +148,7 @@ func (e *Engine) tryGate(ctx context.Context, r *postmaster.Run, put func() erro
 	return err
 }
 
-func (e *Engine) gateNow(files *owner.Files) (gateParts, error) {
+func (e *Engine) gateNow(files *dbuser.Files) (gateParts, error) {
 	text, err := os.ReadFile(e.inst.AdminFile())
 	if err != nil {
 		return gateParts{}, fmt.Errorf("read the configuration; if it is elsewhere, set config_file: %w", err)
@@ -170,7 +169,7 @@ func (e *Engine) gateNow(files *owner.Files) (gateParts, error) {
 
 // undoGate removes the parts that did not exist before, unless the server has exited or is fenced: then the gate makes
 // the next start safe. A concurrent Fence reinstalls the gate once it gets the lock.
-func (e *Engine) undoGate(files *owner.Files, r *postmaster.Run, before gateParts) error {
+func (e *Engine) undoGate(files *dbuser.Files, r *postmaster.Run, before gateParts) error {
 	e.gating.Lock()
 	defer e.gating.Unlock()
 	if r.Asked.Load() || !r.Alive() || !postmaster.InDataDir(r.PID, e.cfg.DataDir) {
@@ -195,7 +194,7 @@ func (e *Engine) undoGate(files *owner.Files, r *postmaster.Run, before gatePart
 	} else {
 		err = errors.Join(files.Remove(pgconf.RestFile), files.Remove(pgconf.AgentDir+"/"+pgconf.CopyNotice))
 	}
-	err = errors.Join(err, files.Remove(postmaster.AdoptedFile), files.Remove(postmaster.AdoptedFile+safefile.SpareSuffix))
+	err = errors.Join(err, files.Remove(postmaster.AdoptedFile), files.Remove(postmaster.AdoptedFile+filesys.SpareSuffix))
 	if !before.dir {
 		_ = files.Root.Remove(pgconf.AgentDir) // This fails harmlessly if the directory is not empty.
 	}
@@ -209,7 +208,7 @@ func (e *Engine) undoGate(files *owner.Files, r *postmaster.Run, before gatePart
 }
 
 // ensureInclude adds the agent's include line to the administrator's configuration if it is missing.
-func (e *Engine) ensureInclude(files *owner.Files) error {
+func (e *Engine) ensureInclude(files *dbuser.Files) error {
 	if e.cfg.ConfigFile != "" {
 		return e.ensureExternalInclude()
 	}
@@ -226,7 +225,7 @@ func (e *Engine) ensureInclude(files *owner.Files) error {
 		text, _ = pgconf.WithoutLines(text, line) // Move the line back to the end, where it takes precedence.
 	}
 	text = append(text, "\n"+line+"\n"...)
-	if err := owner.Rewrite(name, text, e.user); !errors.Is(err, os.ErrPermission) {
+	if err := dbuser.Rewrite(name, text, e.user); !errors.Is(err, os.ErrPermission) {
 		return err
 	}
 	return files.Update(filepath.Base(name), text, 0o600, true) // Only root can keep another user as the owner.
@@ -247,7 +246,7 @@ func appendLine(name, line string) error {
 
 // ensureOpts rewrites the command line that "pg_ctl restart" would repeat. The server writes it at its
 // start, with the agent's config_file, under which commits may be released later.
-func (e *Engine) ensureOpts(files *owner.Files) error {
+func (e *Engine) ensureOpts(files *dbuser.Files) error {
 	line := filepath.Join(e.inst.BinDir(), "postgres") + ` "-D" "` + e.cfg.DataDir + `"`
 	if e.cfg.ConfigFile != "" {
 		line += ` "-c" "config_file=` + e.cfg.ConfigFile + `"`
@@ -278,7 +277,7 @@ var (
 	// errGateOpen means that a start without the agent could acknowledge commits.
 	errGateOpen = errors.New("the restart gate is open")
 	// errCannotStart means that PostgreSQL rejects the configuration.
-	errCannotStart = emergency.ErrCannotStart
+	errCannotStart = supervisor.ErrCannotStart
 )
 
 // checkRest asks PostgreSQL whether a start without the agent would hold commits. A later line or ALTER SYSTEM may

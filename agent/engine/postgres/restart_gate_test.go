@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // serveAlone makes the host a primary with released commits, the state in which a manual start is most dangerous.
@@ -104,7 +104,7 @@ func TestStandbyMadeByHand(t *testing.T) {
 	startLongTest(t)
 	a, b := newPair(t)
 	check(t, b.Stop(timeoutContext(t, eventTimeout)))
-	_, port, _ := strings.Cut(ports.For(t), ":") // An unused port.
+	_, port, _ := strings.Cut(testenv.AddressFor(t), ":") // An unused port.
 	check(t, appendText(b.inst.Path(pgconf.AutoConf),
 		"work_mem = '7MB'\nprimary_conninfo = 'host=127.0.0.1 port="+port+"'\nprimary_slot_name = 'other'\n"))
 	b.becomeMirror(a)

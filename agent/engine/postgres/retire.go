@@ -11,10 +11,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 var _ engine.Retirer = (*Engine)(nil)
@@ -27,7 +26,7 @@ func (e *Engine) Retire(ctx context.Context, peer engine.Peer) (stopped bool, er
 			return err
 		}
 		// Check the files, because a standby may refuse the login. A promotion removes standby.signal.
-		if r != nil && e.inst.HasGate() && fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) {
+		if r != nil && e.inst.HasGate() && filesys.Exists(e.inst.Path(pgconf.StandbySignal)) {
 			if c, err := e.inst.ReadControl(ctx, e.cfg.DataDir); err != nil || c.State == "in production" {
 				return err
 			}
@@ -91,7 +90,7 @@ func FreeFormerMirror(ctx context.Context, cfg Config, report func(string)) erro
 	if data, why := e.inst.Data(); data != engine.DataPresent {
 		return fmt.Errorf("%s holds no complete database: %s", e.cfg.DataDir, why)
 	}
-	if err := safefile.Remove(e.inst.Path(pgconf.AgentDir + "/" + pgconf.CopyNotice)); err != nil {
+	if err := filesys.Remove(e.inst.Path(pgconf.AgentDir + "/" + pgconf.CopyNotice)); err != nil {
 		return err
 	}
 	if err := e.dropKeepSlot(ctx); err != nil {

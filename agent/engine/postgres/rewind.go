@@ -13,18 +13,17 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/saved"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/copycheck"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/archive"
+	"github.com/witnessd/witnessd/agent/engine/postgres/copycheck"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // errNoRewind marks a rewind failure that a retry would not fix. Any other leads to a clone if it lasts.
@@ -65,8 +64,8 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 	}
 	defer func() {
 		// The commits have been reported, or are still in place. The next rewind or clone would then count them again.
-		if fsutil.Exists(f.cfg.DataDir) {
-			saved.Withdraw(f.peer)
+		if filesys.Exists(f.cfg.DataDir) {
+			datadir.WithdrawSaved(f.peer)
 		}
 	}()
 	f.reportProgress(engine.Progress{Step: "rewind", Detail: "begins"})
@@ -81,22 +80,22 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 	if err := f.checkStopped(); err != nil {
 		return err
 	}
-	if err := copies.Rename(f.cfg.DataDir, dir); err != nil {
+	if err := datadir.Rename(f.cfg.DataDir, dir); err != nil {
 		return err
 	}
 	if changed, err := f.rewindDirectory(ctx, dir, primary); err != nil {
 		if changed {
-			saved.Report(f.peer, f.saved.Divergence())
+			datadir.SavedReport(f.peer, f.saved.Divergence())
 			return fmt.Errorf("%w: %w", errNoRewind, err)
 		}
-		err = errors.Join(err, copies.Rename(dir, f.cfg.DataDir))
+		err = errors.Join(err, datadir.Rename(dir, f.cfg.DataDir))
 		return copyFault{error: f.classifyRewindError(ctx, err)}
 	}
-	saved.Report(f.peer, f.saved.Divergence())
+	datadir.SavedReport(f.peer, f.saved.Divergence())
 	if err := f.prepareCopy(dir, "rewind"); err != nil {
 		return err
 	}
-	if err := copies.Rename(dir, f.cfg.DataDir); err != nil {
+	if err := datadir.Rename(dir, f.cfg.DataDir); err != nil {
 		return err
 	}
 	f.forgetFormerCopy()
@@ -110,7 +109,7 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 
 // rewindDirectory rewinds dir. After an error, changed reports whether the directory has become unusable.
 func (f *follower) rewindDirectory(ctx context.Context, dir string, primary pgwal.History) (changed bool, err error) {
-	files, err := owner.Open(dir, f.user)
+	files, err := dbuser.Open(dir, f.user)
 	if err != nil {
 		return false, err
 	}

@@ -11,19 +11,18 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const controlFile = "global/pg_control"
 
 // prepareTarget makes a stopped directory fit for pg_rewind. The caller must call undo, which is never nil, before the
 // directory is used again without having been rewound.
-func (f *follower) prepareTarget(ctx context.Context, files *owner.Files) (undo func() error, err error) {
+func (f *follower) prepareTarget(ctx context.Context, files *dbuser.Files) (undo func() error, err error) {
 	// pg_rewind would delete the host's logs and other files, or replace them with the partner's.
 	dir, stash := files.Root.Name(), f.cfg.DataDir+hostfiles.StashSuffix
 	if err := errors.Join(f.clearStash(), os.Mkdir(stash, 0o700)); err != nil {
@@ -73,7 +72,7 @@ func (f *follower) protectCommonWAL(ctx context.Context, dir string) (restore fu
 	for end := f.lost.Common.At / size * size; end >= size && err == nil; end -= size {
 		// A segment in which a timeline begins is complete only under the new timeline's name.
 		name := pgwal.SegmentName(f.lost.Own.Before(end).Timeline, end-size, uint64(size))
-		if !fsutil.Exists(filepath.Join(wal, name)) {
+		if !filesys.Exists(filepath.Join(wal, name)) {
 			break
 		}
 		if err = link(wal, links, name); err == nil {
@@ -82,11 +81,11 @@ func (f *follower) protectCommonWAL(ctx context.Context, dir string) (restore fu
 	}
 	return func() {
 		for _, name := range names {
-			if !fsutil.Exists(filepath.Join(wal, name)) {
+			if !filesys.Exists(filepath.Join(wal, name)) {
 				err = errors.Join(err, link(links, wal, name))
 			}
 		}
-		if err = errors.Join(err, safefile.SyncDir(wal), os.RemoveAll(links)); err != nil {
+		if err = errors.Join(err, filesys.SyncDir(wal), os.RemoveAll(links)); err != nil {
 			f.log.WarnContext(ctx, "WAL from before the divergence was not preserved; the rewound copy may need a clone",
 				slog.Any("error", err))
 		}

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // fillSegments writes a row into each of several WAL segments.
@@ -119,7 +119,7 @@ func TestOwnFilesKept(t *testing.T) {
 		}
 		for _, name := range []string{a.inst.Path(partners[0]), a.inst.Path(partners[1]),
 			a.cfg.DataDir + hostfiles.OwnFilesSuffix} {
-			if fsutil.Exists(name) {
+			if filesys.Exists(name) {
 				t.Errorf("after the %s there is %s", want, name)
 			}
 		}
@@ -144,7 +144,7 @@ func TestOwnFilesKept(t *testing.T) {
 			cancel()
 		}
 	})
-	if err == nil || fsutil.Exists(a.cfg.DataDir) {
+	if err == nil || filesys.Exists(a.cfg.DataDir) {
 		t.Fatalf("the rewind was not interrupted: %v", err)
 	}
 	check(t, a.Engine.Close())

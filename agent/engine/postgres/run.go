@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // inspectExit cleans up after an unrequested exit and describes it.
@@ -74,7 +74,7 @@ func (e *Engine) lastRun() *postmaster.Run {
 // currentRun returns the running server, or nil. It starts to watch a server that it did not know yet.
 func (e *Engine) currentRun() (*postmaster.Run, error) {
 	r, found, err := e.findRun()
-	if found && !r.Adopted.Load() && fsutil.Exists(e.inst.Path(postmaster.AdoptedFile)) {
+	if found && !r.Adopted.Load() && filesys.Exists(e.inst.Path(postmaster.AdoptedFile)) {
 		e.forgetAdopted()
 	}
 	return r, err

@@ -6,19 +6,19 @@ import (
 	"context"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/saved"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/walreport"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // savedStore returns the store of the directories that rejoins save.
-func (e *Engine) savedStore() saved.Store {
-	return saved.Store{
+func (e *Engine) savedStore() datadir.SavedStore {
+	return datadir.SavedStore{
 		Place: e.inst.Beside(), Keep: e.cfg.Rejoin.KeepDiverged, Log: e.log,
-		Parse: walreport.Parse, Remove: e.removeSavedDir, Warning: warning.SavedData, ReviewFile: saved.ReadmeFile,
+		Parse: walreport.Parse, Remove: e.removeSavedDir, Warning: warning.SavedData, ReviewFile: datadir.ReadmeFile,
 	}
 }
 
@@ -37,7 +37,7 @@ func (e *Engine) prunableDirs() (doomed, all []string, err error) {
 		return nil, nil, err
 	}
 	keep := store.Keep
-	if empty, err := fsutil.EmptyDir(e.cfg.DataDir); err == nil && !empty {
+	if empty, err := filesys.EmptyDir(e.cfg.DataDir); err == nil && !empty {
 		keep--
 	}
 	doomed, err = store.Prunable(keep)

@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // exitCause reads from the server log why run r exited. It waits a moment for the logging collector.
@@ -29,7 +29,7 @@ func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run) *postmaster.S
 	cause := postmaster.CauseOf(lines)
 	// The logging collector has taken over, and may still write after the postmaster's exit. It may not even have
 	// named its file yet.
-	hasCollector := fsutil.Exists(e.inst.Path("current_logfiles")) || strings.Contains(text, "logging collector")
+	hasCollector := filesys.Exists(e.inst.Path("current_logfiles")) || strings.Contains(text, "logging collector")
 	for end := clock.Now().Add(postmaster.LateLogTimeout); cause == "" && hasCollector; {
 		if later, err := e.readCollectorLog(); err == nil {
 			lines = strings.Split(strings.TrimSpace(text+later), "\n")

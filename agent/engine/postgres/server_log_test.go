@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
 )
 
 // TestStartFails checks that the error of a failed start includes the cause and the hint from the server log.

@@ -18,15 +18,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/servercert"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/servercert"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 // A server whose own configuration leaves ssl off gets TLS from the agent, by a reload, when a partner first asks for
@@ -85,7 +85,7 @@ func (e *Engine) readServedChain(ctx context.Context) ([]byte, error) {
 	if engine.IsWildcardHost(host) {
 		host = loopbackFor(host)
 	}
-	conn, err := dial.Context(ctx, "tcp", net.JoinHostPort(host, e.inst.ListenPort()))
+	conn, err := socket.Dial(ctx, "tcp", net.JoinHostPort(host, e.inst.ListenPort()))
 	if err != nil {
 		return nil, fmt.Errorf("read the server's certificate: %w", err)
 	}
@@ -129,7 +129,7 @@ func (e *Engine) tlsFile() string { return e.inst.Certificates().Path(pgconf.TLS
 // restTextWithTLS returns rest.conf. It names the TLS settings only while they exist, because the server logs a missing
 // file at every reload.
 func (e *Engine) restTextWithTLS() string {
-	if !fsutil.Exists(e.tlsFile()) {
+	if !filesys.Exists(e.tlsFile()) {
 		return e.restTextNow()
 	}
 	return e.restTextNow() + "include_if_exists " + pgconf.Quote(e.tlsFile()) + "\n"
@@ -162,7 +162,7 @@ const changedRuleSQL = `with rules as (select row_number() over () as n, * from 
 // checkRulesForTLS fails if turning TLS on could lock out a client. Rules that were written since the server first had
 // the agent's certificate expect TLS.
 func (e *Engine) checkRulesForTLS(ctx context.Context, r *postmaster.Run) error {
-	if fsutil.Exists(e.inst.Certificates().CertificateFile()) {
+	if filesys.Exists(e.inst.Certificates().CertificateFile()) {
 		return nil
 	}
 	rows, err := e.warningConn.Query(ctx, r, changedRuleSQL, e.cfg.ReplicationUser)
@@ -269,7 +269,7 @@ func (e *Engine) withdrawTLS(r *postmaster.Run) error {
 
 // reloadTLS makes the server follow a change of the TLS settings' file.
 func (e *Engine) reloadTLS(r *postmaster.Run) error {
-	err := e.writeGate(func(files *owner.Files) error {
+	err := e.writeGate(func(files *dbuser.Files) error {
 		if !r.Alive() || !files.Has(pgconf.RestFile) {
 			return errors.New("the server has stopped or left the pair")
 		}
@@ -287,7 +287,7 @@ func (e *Engine) maintainTLS(ctx context.Context, r *postmaster.Run, ask sqlconn
 	if !r.Governed() || !e.inst.HasGate() {
 		return nil
 	}
-	hasFile := fsutil.Exists(e.tlsFile())
+	hasFile := filesys.Exists(e.tlsFile())
 	if hasFile && e.checkTLSChoice() != nil {
 		e.inst.OwnTLS.Lock()
 		defer e.inst.OwnTLS.Unlock()
@@ -300,7 +300,7 @@ func (e *Engine) maintainTLS(ctx context.Context, r *postmaster.Run, ask sqlconn
 	}
 	own := e.inst.Certificates().CertificateFile()
 	isOn, file, isStandby := rows[0].Bool(0), rows[0].Text(1), rows[0].Bool(2)
-	isExpected := fsutil.Exists(own) || (isStandby && e.inst.HasPinnedPartner())
+	isExpected := filesys.Exists(own) || (isStandby && e.inst.HasPinnedPartner())
 	switch {
 	case isOn && (hasFile || file == own) && e.checkTLSChoice() == nil:
 		return e.refreshTLSFiles(r)
@@ -330,7 +330,7 @@ func (e *Engine) refreshTLSFiles(r *postmaster.Run) error {
 // prepareTLSForStart makes sure that the agent's TLS settings cannot keep the server from starting. After a failed
 // start it goes without them, and maintainTLS tries them by a reload.
 func (e *Engine) prepareTLSForStart(ctx context.Context) {
-	if !fsutil.Exists(e.tlsFile()) {
+	if !filesys.Exists(e.tlsFile()) {
 		return
 	}
 	if !e.lastStartFailed() && e.checkTLSChoice() == nil && e.writeTLSFile() == nil {

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/settingscheck"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // valueGenerator draws settings and rules, of which some are invalid.
@@ -127,7 +127,7 @@ func TestSharedLikeOwnFile(t *testing.T) {
 }
 
 // checkShared runs a dry run, and fails the test if that has touched a file or reloaded the server.
-func (h *host) checkShared(s engine.Sharing, want engine.Shared) settingscheck.Result {
+func (h *host) checkShared(s engine.Sharing, want engine.Shared) protocol.SettingsResult {
 	h.t.Helper()
 	readState := func() string {
 		state := h.queryValue("select pg_conf_load_time()")
@@ -138,11 +138,11 @@ func (h *host) checkShared(s engine.Sharing, want engine.Shared) settingscheck.R
 		}
 		return state
 	}
-	order, before := settingscheck.Order{Rules: want.Logins}, readState()
+	order, before := protocol.SettingsOrder{Rules: want.Logins}, readState()
 	for _, one := range want.Settings {
-		order.Settings = append(order.Settings, settingscheck.Setting(one))
+		order.Settings = append(order.Settings, protocol.Setting(one))
 	}
-	result, err := s.(settingscheck.Checker).Check(timeoutContext(h.t, eventTimeout), order)
+	result, err := s.(engine.SettingsChecker).Check(timeoutContext(h.t, eventTimeout), order)
 	check(h.t, err)
 	if after := readState(); after != before {
 		h.t.Errorf("a dry run of %+v has changed %s to %s", want, before, after)

@@ -12,13 +12,13 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/settings"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/settingscheck"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/settings"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // sharing applies the configuration that an operator set for both hosts.
@@ -103,14 +103,14 @@ func (s *sharing) reportRaised(ctx context.Context, want *engine.Shared, state *
 	return err
 }
 
-// Check implements [settingscheck.Checker].
-func (s *sharing) Check(ctx context.Context, order settingscheck.Order) (settingscheck.Result, error) {
+// Check implements [engine.SettingsChecker].
+func (s *sharing) Check(ctx context.Context, order protocol.SettingsOrder) (protocol.SettingsResult, error) {
 	r, err := s.engine.currentRun()
 	if err == nil && r == nil {
 		err = errors.New("the server is not running")
 	}
 	if err != nil {
-		return settingscheck.Result{}, err
+		return protocol.SettingsResult{}, err
 	}
 	// A session keeps every name of an extension's setting that it has seen, so viewers could fill the server's memory.
 	defer func() {
@@ -137,7 +137,7 @@ func (s *sharing) revertSettings(ctx context.Context, want engine.Shared) error 
 		if err != nil || len(mine) == 0 {
 			return err
 		}
-		files, err := owner.Open(e.cfg.DataDir, e.user)
+		files, err := dbuser.Open(e.cfg.DataDir, e.user)
 		if err != nil {
 			return err
 		}

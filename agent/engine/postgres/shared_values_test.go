@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/settings"
+	"github.com/witnessd/witnessd/agent/engine/postgres/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/settings"
 )
 
 // TestSharedPreloadAndArchive: both settings are accepted exactly when the server would start and archive with them.

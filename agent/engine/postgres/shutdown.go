@@ -15,11 +15,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // PostgreSQL's fast shutdown waits for more than the pair needs:

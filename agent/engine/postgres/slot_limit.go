@@ -15,13 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/doctor"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/slots"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
 )
 
 // Unless the administrator sets max_slot_wal_keep_size, the engine keeps a limit that fits the disk in
@@ -50,7 +50,7 @@ func parseSlotsText(text []byte) int64 {
 
 // ensureSlotLimit writes the initial limit before a start. It also replaces a file that a power cut has torn, with
 // which the server would not start.
-func (e *Engine) ensureSlotLimit(files *owner.Files) error {
+func (e *Engine) ensureSlotLimit(files *dbuser.Files) error {
 	if text, _ := files.Root.ReadFile(pgconf.SlotsFile); strings.HasSuffix(string(text), "'\n") {
 		return nil
 	}
@@ -81,7 +81,7 @@ func (e *Engine) writeSlotLimit(ctx context.Context, r *postmaster.Run, ask sqlc
 	if !r.Governed() || !e.inst.HasGate() || e.trying.Load() {
 		return false, nil // An adoption that may still be undone must not be loaded.
 	}
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return false, err
 	}
@@ -131,12 +131,12 @@ func (e *Engine) replaceFixedLimit(name string) (replaced bool, err error) {
 		path = pgconf.SlotsFile // A clone takes this file to another directory.
 	}
 	include := "\ninclude_if_exists " + pgconf.Quote(path) + "\n"
-	err = owner.Rewrite(name, []byte(strings.Replace(string(text), "\n"+fixedLimitLine, include, 1)), e.user)
+	err = dbuser.Rewrite(name, []byte(strings.Replace(string(text), "\n"+fixedLimitLine, include, 1)), e.user)
 	return err == nil, err
 }
 
 // replaceAdoptedLimit does the same for a server that an earlier agent has adopted.
-func (e *Engine) replaceAdoptedLimit(r *postmaster.Run, files *owner.Files) (replaced bool, err error) {
+func (e *Engine) replaceAdoptedLimit(r *postmaster.Run, files *dbuser.Files) (replaced bool, err error) {
 	if !r.Adopted.Load() || e.cfg.Settings[slotLimitName] != "" {
 		return false, nil
 	}

@@ -9,11 +9,11 @@ import (
 	"slices"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/slots"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // dropOwnSlots drops the slots that a mirror has from its time as primary: its former mirror's, which would retain WAL
@@ -34,7 +34,7 @@ func (e *Engine) dropOwnSlots(ctx context.Context, r *postmaster.Run) error {
 		e.log.InfoContext(ctx, "dropped a slot left over from when this host was the primary",
 			slog.String("slot", row.Text(0)))
 	}
-	if logical.HasFailoverSlots(e.inst) {
+	if checks.HasFailoverSlots(e.inst) {
 		e.warnings.Expire() // A switchover waits for the comparison with the primary's slots.
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
 )
 
 // TestSlotLimitKept checks that the engine sets a limit that fits the disk, and that the administrator's value

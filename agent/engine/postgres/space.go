@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // cloneLayout is the primary's size and tablespaces.
@@ -70,7 +70,7 @@ func (s cloneLayout) requiredSpace(parent string) map[string]int64 {
 		needs[filepath.Dir(t.base)] += max(0, t.size)
 		rest -= max(0, t.size)
 	}
-	needs[parent] += max(0, rest) + copies.Headroom(s.size)
+	needs[parent] += max(0, rest) + datadir.Headroom(s.size)
 	return needs
 }
 
@@ -85,7 +85,7 @@ func (e *Engine) checkCloneDirs(s cloneLayout) error {
 		if err := unix.Access(filepath.Dir(dir), unix.W_OK); err != nil {
 			return fmt.Errorf("%s must exist on this host and be writable by the agent: %w", filepath.Dir(dir), err)
 		}
-		if mount, err := copies.IsMountPoint(dir); err != nil || mount {
+		if mount, err := datadir.IsMountPoint(dir); err != nil || mount {
 			return cmp.Or(err, fmt.Errorf("%s is a mount point on this host; move its data to a subdirectory", dir))
 		}
 	}
@@ -99,7 +99,7 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 		return err
 	}
 	parent := filepath.Dir(f.cfg.DataDir)
-	lacks, err := fsutil.FindShortage(s.requiredSpace(parent), s.hasUnknownSize())
+	lacks, err := filesys.FindShortage(s.requiredSpace(parent), s.hasUnknownSize())
 	if err != nil || lacks == nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 				return fmt.Errorf("delete a replaced data directory: %w", err)
 			}
 		}
-		if lacks, err = fsutil.FindShortage(s.requiredSpace(parent), s.hasUnknownSize()); err != nil || lacks == nil {
+		if lacks, err = filesys.FindShortage(s.requiredSpace(parent), s.hasUnknownSize()); err != nil || lacks == nil {
 			return err
 		}
 	}

@@ -18,12 +18,12 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/process"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/priority"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
 // startStandby starts the server as a standby that holds all commits, and returns once its process runs. Every start
@@ -115,7 +115,7 @@ func (e *Engine) launchServer(
 	if err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill())
 	}
-	priority.Reset(cmd.Process.Pid)
+	proc.ResetPriority(cmd.Process.Pid)
 	r.Former = former
 	prepare(r)
 	e.registerRun(r)
@@ -189,7 +189,7 @@ func (e *Engine) awaitReaped(ctx context.Context) error {
 // look like an exiting server.
 func (e *Engine) ownsProcess(pid int) bool {
 	info, err := os.Stat("/proc/" + strconv.Itoa(pid))
-	return err == nil && owner.Of(info, owner.User{UID: -1}).UID == e.user.UID
+	return err == nil && dbuser.Of(info, dbuser.User{UID: -1}).UID == e.user.UID
 }
 
 // serverCommand builds the postmaster's command. It runs in its own session without a pipe to the agent, so it
@@ -203,7 +203,7 @@ func (e *Engine) serverCommand(output *os.File, more []pgconf.Setting) *exec.Cmd
 	// Backends must not inherit the agent's protection from the OOM killer.
 	cmd.Env = append(cmd.Env, "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0")
 	cmd.Stdout, cmd.Stderr = output, output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.AwaitCredential(e.user), Setsid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: dbuser.AwaitCredential(e.user), Setsid: true}
 	return cmd
 }
 

@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 const (
@@ -103,7 +103,7 @@ func (e *Engine) gateIfData() error {
 	if data, _ := e.inst.Data(); data != engine.DataPresent && data != engine.DataIncomplete {
 		return nil
 	}
-	if !fsutil.Exists(e.inst.Path("PG_VERSION")) {
+	if !filesys.Exists(e.inst.Path("PG_VERSION")) {
 		return nil
 	}
 	return e.ensureGate()
@@ -175,11 +175,11 @@ func (e *Engine) reapOrphans(ctx context.Context) error {
 // Stop stops the instance, cleanly if possible.
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.runExclusive(ctx, "stop", func(ctx context.Context) error {
-		if fsutil.Exists(e.inst.Path("PG_VERSION")) && !e.inst.HasGate() {
+		if filesys.Exists(e.inst.Path("PG_VERSION")) && !e.inst.HasGate() {
 			e.markFirstStart()
 		}
 		if err := e.gateIfData(); err != nil {
-			if !fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) {
+			if !filesys.Exists(e.inst.Path(pgconf.StandbySignal)) {
 				return err
 			}
 			e.log.WarnContext(ctx, "the restart gate is incomplete; the server will still start as a standby",

@@ -14,11 +14,11 @@ import (
 	"strconv"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // A primary writes a commit to its WAL before it waits for the mirror, so most failovers leave a few
@@ -75,7 +75,7 @@ func (e *Engine) writeHeldSince(ctx context.Context, r *postmaster.Run, peer eng
 	if err != nil {
 		return err
 	}
-	return safefile.Replace(e.heldSinceFile(), append(text, '\n'), true)
+	return filesys.Replace(e.heldSinceFile(), append(text, '\n'), true)
 }
 
 // forgetHeld deletes the record durably, or a crash could bring it back and hide a loss. It needs no free space, and
@@ -84,7 +84,7 @@ func (e *Engine) forgetHeld(ctx context.Context) {
 	name := e.heldSinceFile()
 	err := os.Remove(name)
 	if err == nil {
-		err = safefile.SyncDir(filepath.Dir(name))
+		err = filesys.SyncDir(filepath.Dir(name))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		e.log.ErrorContext(ctx, "after a forced failover, lost commits may be reported as unacknowledged",

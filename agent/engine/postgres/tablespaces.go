@@ -16,13 +16,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // tablespace is a tablespace outside the primary's data directory. pg_basebackup would write to the same path here,
@@ -69,11 +68,11 @@ func (f *follower) primaryTablespaces(ctx context.Context, ask sqlconn.QueryFunc
 			return nil, fmt.Errorf("ask %s for its tablespaces: %w", f.peer.Host, err)
 		}
 		t := tablespace{oid: row.Text(0), name: row.Text(1), source: row.Text(2), size: size}
-		if path := own[t.oid]; filepath.IsAbs(path) && fsutil.Exists(path) {
+		if path := own[t.oid]; filepath.IsAbs(path) && filesys.Exists(path) {
 			t.former = path
 		}
 		t.base = ownSuffixes().ReplaceAllString(filepath.Clean(cmp.Or(t.former, t.source)), "")
-		if mount, _ := copies.IsMountPoint(t.base); mount && t.base != filepath.Clean(t.source) {
+		if mount, _ := datadir.IsMountPoint(t.base); mount && t.base != filepath.Clean(t.source) {
 			t.base = filepath.Join(t.base, t.oid) // A sibling would be on another disk.
 		}
 		found = append(found, t)
@@ -102,12 +101,12 @@ func (f *follower) sameTablespaces(ctx context.Context, ask sqlconn.QueryFunc) e
 }
 
 // prepare makes an empty directory for a clone of the tablespace.
-func (t tablespace) prepare(user owner.User) error {
+func (t tablespace) prepare(user dbuser.User) error {
 	report := func(err error) error {
 		return fmt.Errorf("create a directory for tablespace %s (%s on the primary): %w; %s must exist on this host and "+
 			"be writable by the agent", t.name, t.source, err, filepath.Dir(t.base))
 	}
-	mount, err := copies.IsMountPoint(t.base)
+	mount, err := datadir.IsMountPoint(t.base)
 	if err != nil {
 		return report(err)
 	}
@@ -132,7 +131,7 @@ const cloneMark = ".witness-clone"
 // placeTablespaces moves a complete clone's tablespaces to their final paths. Each link changes first, so that cleanup
 // after an interruption can find them.
 func (f *follower) placeTablespaces(dir string, spaces []tablespace) error {
-	mark := f.cfg.DataDir + " " + copies.Timestamp() + "\n"
+	mark := f.cfg.DataDir + " " + datadir.Timestamp() + "\n"
 	if err := f.writeCloneMark(dir, mark); err != nil {
 		return err
 	}
@@ -141,15 +140,15 @@ func (f *follower) placeTablespaces(dir string, spaces []tablespace) error {
 			return err
 		}
 		final := t.base
-		if empty, err := fsutil.EmptyDir(final); err != nil || !empty {
-			for final = t.base + copiedSuffix + copies.Timestamp(); fsutil.Exists(final); final += "x" {
+		if empty, err := filesys.EmptyDir(final); err != nil || !empty {
+			for final = t.base + copiedSuffix + datadir.Timestamp(); filesys.Exists(final); final += "x" {
 				continue
 			}
 		}
 		if err := f.relinkTablespace(dir, t.oid, final); err != nil {
 			return err
 		}
-		if err := copies.Rename(t.workDir(), final); err != nil {
+		if err := datadir.Rename(t.workDir(), final); err != nil {
 			return err
 		}
 	}
@@ -157,7 +156,7 @@ func (f *follower) placeTablespaces(dir string, spaces []tablespace) error {
 }
 
 func (e *Engine) writeCloneMark(dir, text string) error {
-	files, err := owner.Open(dir, e.user)
+	files, err := dbuser.Open(dir, e.user)
 	if err != nil {
 		return err
 	}
@@ -199,7 +198,7 @@ func (e *Engine) relinkTablespace(dataDir, oid, target string) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("link tablespace %s: %w", oid, err), os.Remove(draft))
 	}
-	return safefile.SyncDir(filepath.Dir(link))
+	return filesys.SyncDir(filepath.Dir(link))
 }
 
 // removeClone deletes an unfinished clone and its tablespaces. It deletes only paths with the agent's suffixes or the
@@ -260,7 +259,7 @@ func (f *follower) moveTablespacesAside(ctx context.Context, aside string) {
 		err := f.relinkTablespace(aside, oid, to)
 		// If the old tablespace was lost, the clone's has taken its path and must stay.
 		if err == nil && (mark == "" || f.readCloneMark(target) != mark) {
-			if err = copies.Rename(target, to); err != nil {
+			if err = datadir.Rename(target, to); err != nil {
 				err = errors.Join(err, f.relinkTablespace(aside, oid, target))
 			}
 		}

@@ -7,11 +7,11 @@ import (
 	"log/slog"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/setup"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/doctor"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/setup"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 var (
@@ -60,13 +60,13 @@ func CheckNoOtherManager(cfg Config) error {
 	if err != nil {
 		return nil //nolint:nilerr // Nothing can change such an instance, and the doctor reports the error.
 	}
-	return managers.FindConflict(inst).Err()
+	return checks.FindManagerConflict(inst).Err()
 }
 
 // CurrentDataDir returns data_dir, or the directory to which a major upgrade has moved the instance.
 func CurrentDataDir(cfg Config) string {
 	if committed, _, err := instance.ReadUpgrades(cfg); err == nil && committed.To != 0 &&
-		!fsutil.SameFile(committed.DataDir, cfg.DataDir) {
+		!filesys.SameFile(committed.DataDir, cfg.DataDir) {
 		return committed.DataDir
 	}
 	return cfg.DataDir

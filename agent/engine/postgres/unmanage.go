@@ -16,14 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/slots"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // LetGo returns a running or stopped primary to its administrator. Call it only when no other host can take over:
@@ -72,7 +71,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		if err := e.dropSlots(ctx, r); err != nil {
 			return err
 		}
-		if err := managers.DropPatroniStandbyNames(e.inst); err != nil {
+		if err := checks.DropPatroniStandbyNames(e.inst); err != nil {
 			return err
 		}
 		if err := e.removeGate(ctx, r); err != nil {
@@ -109,14 +108,14 @@ func (e *Engine) lastRole(ctx context.Context) (r *postmaster.Run, primary bool,
 		return r, err == nil && !recovering, err
 	}
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
-	return nil, err == nil && c.LastPrimary() && !fsutil.Exists(e.inst.Path("backup_label")), err
+	return nil, err == nil && c.LastPrimary() && !filesys.Exists(e.inst.Path("backup_label")), err
 }
 
 // dropSlots drops the mirrors' replication slots. An attached mirror holds its slot, and reconnects until the slot is
 // gone.
 func (e *Engine) dropSlots(ctx context.Context, r *postmaster.Run) error {
 	if r == nil {
-		found, err := filepath.Glob(fsutil.GlobEscape(e.inst.Path("pg_replslot")) + "/witness_*")
+		found, err := filepath.Glob(filesys.GlobEscape(e.inst.Path("pg_replslot")) + "/witness_*")
 		for _, slot := range found {
 			e.log.WarnContext(ctx, "a stopped server's slot cannot be dropped and would retain WAL until the disk is full; "+
 				"start it and run pg_drop_replication_slot", slog.String("slot", filepath.Base(slot)))
@@ -135,7 +134,7 @@ func (e *Engine) removeGate(ctx context.Context, r *postmaster.Run) error {
 	if err != nil {
 		return err
 	}
-	files, err := owner.Open(e.cfg.DataDir, e.user)
+	files, err := dbuser.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
 	}
@@ -157,7 +156,7 @@ func (e *Engine) removeGate(ctx context.Context, r *postmaster.Run) error {
 }
 
 // gateRemovalSteps returns the steps of removeGate. LetGo explains their order.
-func (e *Engine) gateRemovalSteps(files *owner.Files, r *postmaster.Run, first string) []func() error {
+func (e *Engine) gateRemovalSteps(files *dbuser.Files, r *postmaster.Run, first string) []func() error {
 	foreign := r != nil && !r.Managed // The command line is not the agent's.
 	return []func() error{
 		func() error {
@@ -187,8 +186,8 @@ func (e *Engine) gateRemovalSteps(files *owner.Files, r *postmaster.Run, first s
 			if r != nil {
 				r.Adopted.Store(false)
 			}
-			return errors.Join(files.Remove(postmaster.AdoptedFile), files.Remove(postmaster.AdoptedFile+safefile.SpareSuffix),
-				files.Remove(pgconf.RunFile+safefile.SpareSuffix))
+			return errors.Join(files.Remove(postmaster.AdoptedFile), files.Remove(postmaster.AdoptedFile+filesys.SpareSuffix),
+				files.Remove(pgconf.RunFile+filesys.SpareSuffix))
 		},
 		func() error {
 			if r != nil && r.Managed {
@@ -227,7 +226,7 @@ func (e *Engine) removeInclude(name, first string) error {
 	if first != "" {
 		rest = append([]byte(first), withoutListen(rest)...)
 	}
-	if err := owner.Rewrite(name, rest, e.user); err != nil {
+	if err := dbuser.Rewrite(name, rest, e.user); err != nil {
 		return fmt.Errorf("remove the agent's include line from %s (you can also do this manually): %w", name, err)
 	}
 	return nil

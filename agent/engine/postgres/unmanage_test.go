@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 func (h *host) letGo() {
@@ -30,7 +30,7 @@ func (h *host) gateFiles() string {
 	h.t.Helper()
 	var found []string
 	for _, name := range []string{pgconf.StandbySignal, pgconf.RestFile, pgconf.RunFile} {
-		if fsutil.Exists(h.inst.Path(name)) {
+		if filesys.Exists(h.inst.Path(name)) {
 			found = append(found, name)
 		}
 	}
@@ -224,7 +224,7 @@ func TestLetGoCutShort(t *testing.T) {
 	steps := 1
 	for done := 0; done <= steps; done++ {
 		check(t, a.ensureGate())
-		files, err := owner.Open(a.Engine.cfg.DataDir, a.user)
+		files, err := dbuser.Open(a.Engine.cfg.DataDir, a.user)
 		check(t, err)
 		all := a.gateRemovalSteps(files, nil, "")
 		steps = len(all)
@@ -232,7 +232,7 @@ func TestLetGoCutShort(t *testing.T) {
 			check(t, step())
 		}
 		files.Close()
-		if got := fsutil.Exists(a.inst.Path(pgconf.StandbySignal)); got != (done < steps) {
+		if got := filesys.Exists(a.inst.Path(pgconf.StandbySignal)); got != (done < steps) {
 			t.Errorf("after %d of %d steps it is a standby: %v", done, steps, got)
 		}
 		if _, err := a.inst.PlainValue(t.Context(), "port"); err != nil {
@@ -268,7 +268,7 @@ func TestLetGoFenced(t *testing.T) {
 	}
 
 	// A fence between two steps restores the gate after the last completed step.
-	files, err := owner.Open(a.Engine.cfg.DataDir, a.user)
+	files, err := dbuser.Open(a.Engine.cfg.DataDir, a.user)
 	check(t, err)
 	defer files.Close()
 	result := make(chan error, 1)

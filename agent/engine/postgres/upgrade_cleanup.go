@@ -6,8 +6,8 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/upgrade"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/upgrade"
 )
 
 // CleanUpUpgrade deletes what a major upgrade has kept of the old version, unless that may still be needed. It returns

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // TestUpgradeWithIdleSlot: only clients' changes keep a slot from being upgraded, and the check finds them. The socket

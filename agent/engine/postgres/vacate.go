@@ -14,18 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/internal/unit"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/setup"
-	"github.com/witnessd/witnessd/internal/undo"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/dbuser"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/doctor"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/setup"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
+	"github.com/witnessd/witnessd/internal/sys/systemd"
 )
 
 // Vacate prepares a future mirror for its clone by moving the existing cluster aside, provided that it has no user
@@ -65,7 +64,7 @@ type vacater struct {
 }
 
 func (v *vacater) vacate(ctx context.Context) error {
-	if err := managers.CheckTakeover(v.inst); err != nil {
+	if err := checks.CheckTakeover(v.inst); err != nil {
 		return err
 	}
 	switch data, why := v.inst.Data(); {
@@ -73,12 +72,12 @@ func (v *vacater) vacate(ctx context.Context) error {
 		return nil
 	case data != engine.DataPresent:
 		return errors.New(why)
-	case fsutil.Exists(v.inst.Path(pgconf.AgentDir)):
+	case filesys.Exists(v.inst.Path(pgconf.AgentDir)):
 		return errors.New("an agent has managed this cluster, so it is left unchanged. To pair it again, repeat the " +
 			"command without --mirror: the new pair makes it the mirror. To make it an ordinary database, see " +
 			"witness-agent free")
 	}
-	if mount, err := copies.IsMountPoint(v.cfg.DataDir); err != nil {
+	if mount, err := datadir.IsMountPoint(v.cfg.DataDir); err != nil {
 		return err
 	} else if mount {
 		return errors.New("it is a mount point, so a clone cannot replace it. Set data_dir to a subdirectory")
@@ -113,13 +112,13 @@ func (v *vacater) vacate(ctx context.Context) error {
 	}
 	if v.dry {
 		v.done = append(v.done, engine.Fix{
-			What: "stop the server, and move the cluster to " + v.cfg.DataDir + copies.BeforeSetupInfix + "TIME",
+			What: "stop the server, and move the cluster to " + v.cfg.DataDir + datadir.BeforeSetupInfix + "TIME",
 			How: "an empty directory takes its place, and " + v.cfg.DataDir + hostfiles.OwnFilesSuffix +
 				" keeps this host's files until the clone",
 		})
 		return nil
 	}
-	undo.Record(ctx, func(context.Context) error { return v.dropSavedOwnFiles() })
+	engine.RecordUndo(ctx, func(context.Context) error { return v.dropSavedOwnFiles() })
 	if err := hostfiles.SaveForFirstClone(v.inst); err != nil {
 		return err
 	}
@@ -137,10 +136,10 @@ func (v *vacater) vacate(ctx context.Context) error {
 
 // recordStart lets a failed setup start the running server again, in the way it was started.
 func (v *vacater) recordStart(ctx context.Context) {
-	units, _ := unit.Find(ctx, unit.Server{PID: v.run.PID}) // Without an answer, pg_ctl starts it.
-	environment, _ := owner.ProcessEnvironment(v.run.PID)
+	units, _ := systemd.FindDatabaseUnit(ctx, systemd.Server{PID: v.run.PID}) // Without an answer, pg_ctl starts it.
+	environment, _ := dbuser.ProcessEnvironment(v.run.PID)
 	log := cmp.Or(postmaster.FindStderr(v.cfg.DataDir), v.cfg.LogFile)
-	undo.Record(ctx, func(ctx context.Context) error {
+	engine.RecordUndo(ctx, func(ctx context.Context) error {
 		if pid := postmaster.FindPID(v.cfg.DataDir); pid != 0 {
 			return unix.Kill(pid, unix.SIGHUP) // It was not stopped, and has loaded the files that are now reverted.
 		}
@@ -167,12 +166,12 @@ func (v *vacater) moveBack(aside string, tablespaces map[string]string) error {
 	moved, err := instance.OwnTablespaces(aside)
 	for oid, target := range tablespaces {
 		if err == nil && moved[oid] != target {
-			if err = copies.Rename(moved[oid], target); err == nil {
+			if err = datadir.Rename(moved[oid], target); err == nil {
 				err = v.relinkTablespace(aside, oid, target)
 			}
 		}
 	}
-	return cmp.Or(err, copies.Rename(aside, v.cfg.DataDir))
+	return cmp.Or(err, datadir.Rename(aside, v.cfg.DataDir))
 }
 
 // proveEmpty returns an error if the cluster may contain user data, unless all is set.
@@ -200,19 +199,19 @@ func (v *vacater) proveEmpty(ctx context.Context) (proved bool, err error) {
 // setAside moves the stopped cluster to a sibling directory, which only an operator deletes.
 func (v *vacater) setAside(ctx context.Context, proved bool) error {
 	dir := v.cfg.DataDir
-	aside := dir + copies.BeforeSetupInfix + copies.Timestamp()
+	aside := dir + datadir.BeforeSetupInfix + datadir.Timestamp()
 	tablespaces, err := instance.OwnTablespaces(dir)
 	if err != nil {
 		return err
 	}
-	err = copies.Rename(dir, aside)
+	err = datadir.Rename(dir, aside)
 	if proved && errors.Is(err, unix.EXDEV) {
 		err = moveByCopy(ctx, dir, aside)
 	}
 	if err != nil {
 		return err
 	}
-	undo.Record(ctx, func(context.Context) error { return v.moveBack(aside, tablespaces) })
+	engine.RecordUndo(ctx, func(context.Context) error { return v.moveBack(aside, tablespaces) })
 	f := follower{Engine: v.Engine}
 	f.moveTablespacesAside(ctx, aside)
 	if err := hostfiles.MakeDir(dir, aside, v.user); err != nil {

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/doctor"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // TestVacate checks that a fresh Debian cluster is moved aside for a clone, one with user data only on request,
@@ -69,7 +69,7 @@ func TestVacate(t *testing.T) {
 			t.Errorf("%+v", m)
 		}
 	}
-	if empty, err := fsutil.EmptyDir(cfg.DataDir); !empty || err != nil {
+	if empty, err := filesys.EmptyDir(cfg.DataDir); !empty || err != nil {
 		t.Errorf("the data directory is empty: %v, %v", empty, err)
 	}
 	hba, err := os.ReadFile(rules)

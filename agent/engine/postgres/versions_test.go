@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // everyVersion selects the tests that exercise every engine operation, and thus the differences between versions.

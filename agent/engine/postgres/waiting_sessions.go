@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // waitingSQL lists the TCP clients whose commit waits for the mirror. A commit is flushed before it waits, so a flush
@@ -18,11 +18,11 @@ const waitingSQL = `(select string_agg(wait_event || '=' || host(client_addr) ||
 	from pg_stat_get_activity(null) where wait_event in ('SyncRep', 'transactionid', 'tuple') and client_port > 0)`
 
 // parseWaitingSessions reads the result of waitingSQL.
-func parseWaitingSessions(list string) (sessions []hold.Waiter) {
+func parseWaitingSessions(list string) (sessions []lease.Waiter) {
 	for entry := range strings.FieldsSeq(list) {
 		event, client, _ := strings.Cut(entry, "=")
 		if session, ok := engine.ParseSession(client); ok {
-			sessions = append(sessions, hold.Waiter{Session: session, Logged: event == "SyncRep"})
+			sessions = append(sessions, lease.Waiter{Session: session, Logged: event == "SyncRep"})
 		}
 	}
 	return sessions

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 func TestWaitingSessions(t *testing.T) {
@@ -17,7 +17,7 @@ func TestWaitingSessions(t *testing.T) {
 	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	thaw := b.freezeReceiver()
 	client := a.startWaitingCommit("insert into t values (1)").Conn().LocalAddr().(*net.TCPAddr).AddrPort()
-	want := []hold.Waiter{{Addr: client.Addr().Unmap(), Port: client.Port(), Logged: true}}
+	want := []lease.Waiter{{Addr: client.Addr().Unmap(), Port: client.Port(), Logged: true}}
 	a.awaitState("lists the session", func(s engine.State) bool { return slices.Equal(s.Mirror.Waiting, want) })
 	a.mustWait("insert into t values (2)")
 	a.awaitState("reports the canceled wait", func(s engine.State) bool { return s.Mirror.CanceledWaits })

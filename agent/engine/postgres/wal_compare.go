@@ -10,8 +10,8 @@ import (
 	"os"
 	"slices"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
 )
 
 // Two hosts that were promoted independently can have identical timeline histories but different WAL, for example after

@@ -9,11 +9,11 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/datadir"
+	"github.com/witnessd/witnessd/agent/engine/postgres/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgwal"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // If pg_wal is a link to another disk, a clone's WAL goes into a new directory on that disk, so that the replaced data
@@ -28,10 +28,10 @@ func (f *follower) formerWALDir() string {
 	wal, known := f.own.FromSetup()
 	if _, err := os.Lstat(filepath.Join(former, "pg_wal")); err == nil {
 		wal = walLink(former)
-	} else if last := f.inst.ReadPlace().WAL; !known && fsutil.Exists(filepath.Dir(last)) {
+	} else if last := f.inst.ReadPlace().WAL; !known && filesys.Exists(filepath.Dir(last)) {
 		wal = last
 	}
-	if wal == "" || fsutil.IsWithin(former, wal) || fsutil.IsWithin(f.cfg.DataDir, wal) {
+	if wal == "" || filesys.IsWithin(former, wal) || filesys.IsWithin(f.cfg.DataDir, wal) {
 		return ""
 	}
 	return wal
@@ -45,13 +45,13 @@ func (f *follower) createWALDir() (string, error) {
 		return "", nil
 	}
 	base := ownSuffixes().ReplaceAllString(own, "")
-	if mount, err := copies.IsMountPoint(own); err != nil {
+	if mount, err := datadir.IsMountPoint(own); err != nil {
 		return "", fmt.Errorf("find this host's WAL disk: %w", err)
 	} else if mount {
 		base = filepath.Join(own, "pg_wal")
 	}
-	dir := base + copiedSuffix + copies.Timestamp()
-	for fsutil.Exists(dir) {
+	dir := base + copiedSuffix + datadir.Timestamp()
+	for filesys.Exists(dir) {
 		dir += "x"
 	}
 	err := hostfiles.MakeDir(dir, own, f.user)

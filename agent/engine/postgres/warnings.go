@@ -8,16 +8,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/internal/background"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/postgres/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 const (
@@ -50,7 +48,7 @@ func (e *Engine) warningSources() []warningSource {
 		e.checkedSource("the adopted server's settings", e.checker.AdoptionWarnings),
 		e.checkedSource("listen addresses and sockets", e.checker.ListenerWarnings),
 		e.checkedSource("updated binaries", checks.UpdateWarnings),
-		e.checkedSource("logical slots", logical.Checker{Instance: e.inst, IsReplica: e.replicas.IsReplica()}.Warnings),
+		e.checkedSource("logical slots", checks.LogicalChecker{Instance: e.inst, IsReplica: e.replicas.IsReplica()}.Warnings),
 		e.checkedSource("how the hosts differ", e.drift.DifferenceWarnings),
 		e.checkedSource("WAL archiving", e.checker.ArchiveWarning),
 		e.checkedSource("backup_slots", e.copyBackupSlots),
@@ -77,7 +75,7 @@ func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run, state *e
 	case background.Current:
 	case background.Stale: // Only a hanging disk outlasts the round's deadline.
 		list = append(slices.Clone(list), warning.CheckFailed.If(true).With(
-			fmt.Sprintf("the checks for warnings have not finished for more than %v", timeouts.Scale(ctx, warningsTimeout)),
+			fmt.Sprintf("the checks for warnings have not finished for more than %v", engine.ScaleTimeout(ctx, warningsTimeout)),
 			"check whether the database or its disks hang"))
 	case background.Pending: // A critical warning may be about to appear.
 		list = []engine.Warning{warning.ChecksPending.With("the first checks for warnings are still running", "")}

@@ -18,9 +18,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/sqlconn"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // These tests show what an acknowledged commit does and does not guarantee. docs/known-limits.md lists
@@ -390,7 +390,7 @@ func TestSwitchoversAttach(t *testing.T) {
 	}
 	w.stopAndVerify(t, from)
 	if from.observeState().Position.Timeline != 5 || len(from.savedDirs())+len(to.savedDirs()) != 0 ||
-		fsutil.Exists(a.cfg.DataDir+".discarded") {
+		filesys.Exists(a.cfg.DataDir+".discarded") {
 		t.Errorf("%+v, kept %v %v", from.observeState(), from.savedDirs(), to.savedDirs())
 	}
 }

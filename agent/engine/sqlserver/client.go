@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
 )
 
 const (
@@ -95,7 +95,7 @@ func (c *Client) exec(ctx context.Context, db *sql.DB, timeout time.Duration, s 
 
 // query runs a query and passes every row to read.
 func (c *Client) query(ctx context.Context, s Statement, read func(*sql.Rows) error) error {
-	return c.queryOn(ctx, c.queries, timeouts.Scale(ctx, queryTimeout), s, read)
+	return c.queryOn(ctx, c.queries, engine.ScaleTimeout(ctx, queryTimeout), s, read)
 }
 
 func (c *Client) queryOn(

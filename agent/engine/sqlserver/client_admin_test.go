@@ -6,8 +6,8 @@ import (
 
 	mssql "github.com/microsoft/go-mssqldb"
 
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
-	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest"
 )
 
 func TestAdminErrorsHoldNoSecret(t *testing.T) {

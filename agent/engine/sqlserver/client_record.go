@@ -8,8 +8,8 @@ import (
 
 	mssql "github.com/microsoft/go-mssqldb"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/sqlserver/transcript"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/transcript"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // recording collects one statement's response for a transcript. A nil recording collects nothing.

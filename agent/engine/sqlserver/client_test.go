@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // hungServer accepts connections and never responds.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
-	"github.com/witnessd/witnessd/internal/sqlserver/transcript"
-	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/transcript"
+	"github.com/witnessd/witnessd/internal/configfile"
 )
 
 // Config is the sqlserver section of an agent's configuration. Which fields apply depends on the engine:
@@ -144,8 +144,8 @@ func Default() Config {
 
 // NormalizeEnums normalizes the spelling of enumerated values.
 func (c *Config) NormalizeEnums() {
-	c.Encrypt = textfile.MatchWord(c.Encrypt, encryptStrict, encryptTrue, encryptFalse, encryptDisable)
-	c.Policy = textfile.MatchWord(c.Policy, PolicyBounded, PolicyStrict)
+	c.Encrypt = configfile.MatchWord(c.Encrypt, encryptStrict, encryptTrue, encryptFalse, encryptDisable)
+	c.Policy = configfile.MatchWord(c.Policy, PolicyBounded, PolicyStrict)
 }
 
 // Address returns the address at which others reach the instance.

@@ -16,9 +16,9 @@ import (
 	mssql "github.com/microsoft/go-mssqldb"
 	"github.com/microsoft/go-mssqldb/msdsn"
 
-	"github.com/witnessd/witnessd/agent/dial"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/configfile"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 const (
@@ -40,7 +40,7 @@ type connector struct {
 }
 
 func newConnector(cfg Config, address string) connector {
-	c := connector{cfg: cfg, address: address, target: targetPartner, dial: dial.Context}
+	c := connector{cfg: cfg, address: address, target: targetPartner, dial: socket.Dial}
 	switch address {
 	case cfg.ConnectAddress():
 		c.target = targetOwn
@@ -58,7 +58,7 @@ func (c connector) Driver() driver.Driver { return &mssql.Driver{} }
 // Connect opens a connection and logs in. It dials before it involves the driver, because how the login is
 // protected depends on the socket's remote address.
 func (c connector) Connect(ctx context.Context) (driver.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, loginTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, loginTimeout))
 	defer cancel()
 	socket, release, err := c.openSocket(ctx)
 	if err != nil {
@@ -212,7 +212,7 @@ func (c connector) answersPrelogin(ctx context.Context) bool {
 func (c Config) readPassword() (string, error) {
 	switch {
 	case c.PasswordFile != "":
-		password, err := textfile.ReadSecret(c.PasswordFile)
+		password, err := configfile.ReadSecret(c.PasswordFile)
 		if err != nil {
 			return "", fmt.Errorf("read password_file: %w", err)
 		}

@@ -26,10 +26,10 @@ import (
 
 	mssql "github.com/microsoft/go-mssqldb"
 
-	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/socket"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest"
 )
 
 const testPassword = "pass-0f-the-agent"
@@ -56,7 +56,7 @@ type tapped struct {
 }
 
 func (t *tap) dial(ctx context.Context, network, _ string) (net.Conn, error) {
-	socket, err := dial.Context(ctx, network, t.server.Address())
+	socket, err := socket.Dial(ctx, network, t.server.Address())
 	return tapped{socket, t}, err
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/microsoft/go-mssqldb/msdsn"
 
-	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/configfile"
 )
 
 // target is which instance a connection is for, as the prefix of the configuration's keys for it.
@@ -107,7 +107,7 @@ func newVerifier(p tlsPolicy, host string) (*verifier, error) {
 	if p.Certificate == "" || p.acceptAny || len(p.Fingerprints) > 0 || p.encryption == msdsn.EncryptionDisabled {
 		return v, nil
 	}
-	pem, err := textfile.Read(p.Certificate)
+	pem, err := configfile.Read(p.Certificate)
 	if err != nil {
 		return nil, fmt.Errorf("read certificate: %w", err)
 	}

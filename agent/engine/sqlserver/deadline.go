@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // Remaining returns the time until the deadline of ctx, capped at standard.

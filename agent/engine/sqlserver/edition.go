@@ -9,9 +9,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // primaryCheckTimeout bounds the query at the primary, so that an unreachable host does not make a whole round
@@ -36,7 +35,7 @@ func (i *Instance) InstanceWarnings(ctx context.Context, primary string) []engin
 	if primary == "" {
 		return list
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, primaryCheckTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, primaryCheckTimeout))
 	defer cancel()
 	client := NewClient(i.Config, primary)
 	other, err := client.Server(ctx)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 func TestEditions(t *testing.T) {
@@ -49,7 +49,7 @@ func TestMissingRight(t *testing.T) {
 	} {
 		got := ""
 		if err := missingRight("a]b", c.granted, c.needed); err != nil {
-			got = emergency.Promote.Failed("connect", err).Command
+			got = supervisor.Promote.Failed("connect", err).Command
 		}
 		if got != c.command {
 			t.Errorf("%+v: %q", c, got)

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // This file has the pure functions that evaluate health. health.go runs the queries and keeps the state.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/turn"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 const (
@@ -53,7 +53,7 @@ type Instance struct {
 
 	version atomic.Value // string; see ServerVersion
 
-	turn     *turn.Turn
+	turn     *supervisor.OpLock
 	exits    chan engine.Exit
 	done     chan struct{}  // closed by Close
 	work     sync.WaitGroup // background goroutines
@@ -88,7 +88,7 @@ func NewInstance(cfg Config, process service.Service, log *slog.Logger) *Instanc
 	return &Instance{
 		Config: cfg, Log: log, Process: process, Client: client, Health: NewHealth(cfg, client), Settle: 2 * time.Second,
 		exits: make(chan engine.Exit, exitQueue), done: make(chan struct{}), starting: make(chan struct{}, 1),
-		turn: turn.New(),
+		turn: supervisor.NewOpLock(),
 	}
 }
 

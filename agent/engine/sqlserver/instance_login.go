@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // loginCheckInterval is the time between two trial logins.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // Queue is one sample of a database's send and redo queues. Redone and Sent are cumulative.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // This file has the readiness checks that the engines share. None of them changes anything.
@@ -31,7 +31,7 @@ const (
 
 // Readiness runs an engine's checks in the background and keeps their results. The zero value is ready to use.
 type Readiness struct {
-	monitor emergency.Monitor
+	monitor supervisor.Monitor
 
 	mu        sync.Mutex
 	searching bool
@@ -39,8 +39,8 @@ type Readiness struct {
 	starters  []engine.Warning
 }
 
-// Warnings is [emergency.Monitor.Warnings] for an instance: closing the instance cancels the round.
-func (r *Readiness) Warnings(ctx context.Context, i *Instance, subject string, round emergency.Round) []engine.Warning {
+// Warnings is [supervisor.Monitor.Warnings] for an instance: closing the instance cancels the round.
+func (r *Readiness) Warnings(ctx context.Context, i *Instance, subject string, round supervisor.Round) []engine.Warning {
 	spawn := func(ctx context.Context, work func(context.Context)) bool {
 		i.Spawn(func() { work(context.WithoutCancel(ctx)) })
 		return true // After Close the round never runs, and its missing result counts as not ready.
@@ -104,7 +104,7 @@ func (i *Instance) CheckLogin(ctx context.Context, needed ...Right) error {
 }
 
 // CheckRights fails unless the client's login has the rights on the server. RightProbe is not a server's right and is
-// not checked. The error carries a remedy and a statement for [emergency.Path.Failed].
+// not checked. The error carries a remedy and a statement for [supervisor.Path.Failed].
 func (c *Client) CheckRights(ctx context.Context, needed ...Right) error {
 	var login string
 	var sysadmin sql.NullInt64
@@ -131,13 +131,13 @@ func (c *Client) CheckRights(ctx context.Context, needed ...Right) error {
 func missingRight(login string, granted []string, needed []Right) error {
 	const remedy = "run deploy/sqlserver/create-login.sql, or this statement in master"
 	if slices.Contains(needed, RightMirroring) {
-		return emergency.WithCommand(fmt.Errorf("the login %s is not a member of sysadmin", login), remedy,
+		return supervisor.WithCommand(fmt.Errorf("the login %s is not a member of sysadmin", login), remedy,
 			tsql.AddSysadmin(login).Text)
 	}
 	for _, right := range needed {
 		anyOf := right.permissions()
 		if len(anyOf) > 0 && !slices.ContainsFunc(anyOf, func(p string) bool { return slices.Contains(granted, p) }) {
-			return emergency.WithCommand(fmt.Errorf("the login %s lacks the permission %s", login, anyOf[0]), remedy,
+			return supervisor.WithCommand(fmt.Errorf("the login %s lacks the permission %s", login, anyOf[0]), remedy,
 				tsql.GrantServer(tsql.Permission(anyOf[0]), login).Text)
 		}
 	}
@@ -169,13 +169,13 @@ func (c *Client) CheckEndpoint(ctx context.Context) error {
 	case err != nil:
 		return err
 	case !ok:
-		return emergency.WithRemedy(errors.New("the instance has no mirroring endpoint"),
+		return supervisor.WithRemedy(errors.New("the instance has no mirroring endpoint"),
 			"create one with CREATE ENDPOINT ... FOR DATABASE_MIRRORING")
 	case endpoint.State != EndpointStarted:
-		return emergency.WithCommand(fmt.Errorf("the mirroring endpoint %s is %s", endpoint.Name, endpoint.State),
+		return supervisor.WithCommand(fmt.Errorf("the mirroring endpoint %s is %s", endpoint.Name, endpoint.State),
 			"start the endpoint", EndpointStart(endpoint.Name).Text())
 	case endpoint.Role == "WITNESS":
-		return emergency.WithCommand(fmt.Errorf("the mirroring endpoint %s has the role WITNESS", endpoint.Name),
+		return supervisor.WithCommand(fmt.Errorf("the mirroring endpoint %s has the role WITNESS", endpoint.Name),
 			"let it act as a partner", tsql.SetEndpointRole(endpoint.Name, tsql.RoleAll).Text)
 	}
 	return nil
@@ -188,5 +188,5 @@ func (i *Instance) CheckStateFile() error {
 	if err == nil {
 		err = ForgetState(scratch)
 	}
-	return emergency.WithRemedy(err, "free some space in state_dir, or correct its permissions")
+	return supervisor.WithRemedy(err, "free some space in state_dir, or correct its permissions")
 }

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // SaveState writes an engine's state as JSON, atomically and durably. It does nothing if path is "".
@@ -20,7 +20,7 @@ func SaveState(path string, state any) error {
 	if err != nil {
 		return fmt.Errorf("write state file: %w", err)
 	}
-	if err := safefile.Replace(path, append(raw, '\n'), true); err != nil {
+	if err := filesys.Replace(path, append(raw, '\n'), true); err != nil {
 		return fmt.Errorf("write state file: %w", err)
 	}
 	return nil
@@ -50,8 +50,8 @@ func ForgetState(path string) error {
 	if path == "" {
 		return nil
 	}
-	if err := safefile.Remove(path); err != nil {
+	if err := filesys.Remove(path); err != nil {
 		return fmt.Errorf("remove state file: %w", err)
 	}
-	return safefile.SyncDir(filepath.Dir(path))
+	return filesys.SyncDir(filepath.Dir(path))
 }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
 )
 
 // The statements*.go files hold every statement that a running agent sends. No other package can make one: a

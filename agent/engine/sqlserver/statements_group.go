@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
 )
 
 // Each query covers all groups of the instance, so that a health check needs the same round trips for any number.

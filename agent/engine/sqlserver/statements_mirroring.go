@@ -1,6 +1,6 @@
 package sqlserver
 
-import "github.com/witnessd/witnessd/internal/sqlserver/tsql"
+import "github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
 
 // queryMirroring selects every mirroring session. It reads states as text, because the documentation contradicts
 // itself on the numbers 5 and 6.

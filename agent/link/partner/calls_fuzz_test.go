@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/agent/internal/tickle"
+	"github.com/witnessd/witnessd/agent/routing/vip"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -64,7 +64,7 @@ func FuzzClients(f *testing.F) {
 	for _, m := range []*witnessv1.ClientConnections{
 		{ServerAddress: address, ServerPort: 5432, ClientAddress: address, ClientPorts: []uint32{1, 2, 1 << 16}},
 		{ServerAddress: address, ClientAddress: address[1:], ClientPorts: []uint32{1}},
-		{ServerAddress: address, ClientAddress: make([]byte, 16), ClientPorts: make([]uint32, tickle.MaxConnections+1)},
+		{ServerAddress: address, ClientAddress: make([]byte, 16), ClientPorts: make([]uint32, vip.MaxTickles+1)},
 	} {
 		body, err := proto.Marshal(&witnessv1.WatchClientsResponse{Clients: []*witnessv1.ClientConnections{m}})
 		if err != nil {
@@ -78,8 +78,8 @@ func FuzzClients(f *testing.F) {
 			return
 		}
 		list := decodeClients(m.GetClients())
-		invalid := func(c tickle.Connection) bool { return !c.Server.IsValid() || !c.Client.IsValid() }
-		if len(list) > tickle.MaxConnections || slices.ContainsFunc(list, invalid) ||
+		invalid := func(c vip.Connection) bool { return !c.Server.IsValid() || !c.Client.IsValid() }
+		if len(list) > vip.MaxTickles || slices.ContainsFunc(list, invalid) ||
 			!slices.Equal(decodeClients(encodeClients(list)), list) {
 			t.Fatalf("%v is decoded as %v", m, list)
 		}

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -20,10 +20,10 @@ func (p *Partners) ServerCertificate(ctx context.Context, host, pair string) ([]
 	if conn == nil {
 		return nil, fmt.Errorf(action, host, errNoLink)
 	}
-	ctx, cancel := context.WithTimeout(ctx, wire.OpenTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transport.OpenTimeout)
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).ServerCertificate(ctx,
-		&witnessv1.ServerCertificateRequest{Pair: wire.ToUTF8(pair)})
+		&witnessv1.ServerCertificateRequest{Pair: transport.ToUTF8(pair)})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return nil, fmt.Errorf(action, host, errors.ErrUnsupported)
@@ -46,11 +46,11 @@ func (a *partnerServer) ServerCertificate(
 	if read == nil {
 		return nil, status.Error(codes.Unimplemented, "this agent provides no certificates")
 	}
-	ctx, cancel := context.WithTimeout(ctx, wire.OpenTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transport.OpenTimeout)
 	defer cancel()
 	certificates, err := read(ctx, who.name, m.GetPair())
 	if err != nil {
-		return nil, status.Error(codes.FailedPrecondition, wire.ToUTF8(err.Error()))
+		return nil, status.Error(codes.FailedPrecondition, transport.ToUTF8(err.Error()))
 	}
 	return &witnessv1.ServerCertificateResponse{Certificates: certificates}, nil
 }

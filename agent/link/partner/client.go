@@ -9,10 +9,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 type linkStream = grpc.BidiStreamingClient[witnessv1.LinkRequest, witnessv1.LinkResponse]
@@ -25,13 +25,13 @@ type partnerClient struct {
 	stop     context.CancelCauseFunc
 
 	// Owned by the goroutine in run.
-	backoff  wire.RetryBackoff
+	backoff  transport.RetryBackoff
 	settled  <-chan time.Time
-	reported wire.SessionState
+	reported transport.SessionState
 
 	// Guarded by Partners.mu.
-	out  wire.Outbox[*witnessv1.LinkRequest] // nil unless the link is up
-	conn grpc.ClientConnInterface            // of the last attempt
+	out  transport.Outbox[*witnessv1.LinkRequest] // nil unless the link is up
+	conn grpc.ClientConnInterface                 // of the last attempt
 }
 
 func (c *partnerClient) run(ctx context.Context) {
@@ -45,16 +45,16 @@ func (c *partnerClient) run(ctx context.Context) {
 		}
 		// hold attributes a lease to the host that was dialed (rule R7).
 		who := c.partners.options.Identity.Dialer(identity.Named(identity.Host, c.host))
-		err := wire.RunConnection(ctx, c.address, c.partners.options.Dial, who, wire.WithPartners(), open, c.runStream)
+		err := transport.RunConnection(ctx, c.address, c.partners.options.Dial, who, transport.WithPartners(), open, c.runStream)
 		if c.checkStopped(ctx) {
 			return
 		}
-		reason, detail, refused := wire.ClassifyError(err)
-		c.reportState(wire.SessionState{Reason: reason, Detail: detail})
-		delay := c.backoff.NextDelay(wire.HasFired(c.settled), refused)
-		if reason == wire.ReasonNotPartner {
+		reason, detail, refused := transport.ClassifyError(err)
+		c.reportState(transport.SessionState{Reason: reason, Detail: detail})
+		delay := c.backoff.NextDelay(transport.HasFired(c.settled), refused)
+		if reason == transport.ReasonNotPartner {
 			c.partners.options.OnStranger(c.host)
-			delay = wire.NotPartnerDelay/2 + rand.N(wire.NotPartnerDelay/2)
+			delay = transport.NotPartnerDelay/2 + rand.N(transport.NotPartnerDelay/2)
 		}
 		if clock.Sleep(ctx, delay) != nil {
 			c.checkStopped(ctx)
@@ -69,7 +69,7 @@ func (c *partnerClient) checkStopped(ctx context.Context) bool {
 		return false
 	}
 	if errors.Is(context.Cause(ctx), errUnwanted) {
-		c.reportState(wire.SessionState{Reason: wire.ReasonNotReached, Detail: errUnwanted.Error(), Forgotten: true})
+		c.reportState(transport.SessionState{Reason: transport.ReasonNotReached, Detail: errUnwanted.Error(), Forgotten: true})
 	}
 	return true
 }
@@ -82,12 +82,12 @@ func (c *partnerClient) runStream(
 	pending := newPending(func() { fail(errSilent) })
 	defer pending.stop()
 
-	out := wire.NewOutbox[*witnessv1.LinkRequest]()
+	out := transport.NewOutbox[*witnessv1.LinkRequest]()
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer fail(nil)
 	running.Go(func() {
-		wire.SendLoop(ctx, stream, out, func(m *witnessv1.LinkRequest) *witnessv1.LinkRequest {
+		transport.SendLoop(ctx, stream, out, func(m *witnessv1.LinkRequest) *witnessv1.LinkRequest {
 			pending.recordSent(m.GetSequence())
 			return m
 		}, fail)
@@ -108,8 +108,8 @@ func (c *partnerClient) runStream(
 			return err
 		}
 		if c.settled == nil { // only the first response proves that the link is up
-			c.settled = time.After(wire.MinStableTime)
-			c.reportState(wire.SessionState{Up: true})
+			c.settled = time.After(transport.MinStableTime)
+			c.reportState(transport.SessionState{Up: true})
 			if len(c.partners.options.Clients) > 0 {
 				running.Go(func() { c.watchClients(ctx) })
 			}
@@ -117,7 +117,7 @@ func (c *partnerClient) runStream(
 		if highest := message.GetHighestSequence(); highest > 0 {
 			c.partners.options.OnHighest(c.host, highest)
 		}
-		c.partners.options.OnAnswer(c.host, message.GetSequence(), wire.DecodePartnerPairs(message.GetPairs()))
+		c.partners.options.OnAnswer(c.host, message.GetSequence(), transport.DecodePartnerPairs(message.GetPairs()))
 	}
 }
 
@@ -125,18 +125,18 @@ func (c *partnerClient) runStream(
 // R7), and the address may be outdated.
 func (c *partnerClient) checkResponse(m *witnessv1.LinkResponse) error {
 	if m.GetHost() != c.host {
-		return wire.Malformed("%s is answered by host %q, not by %s", c.address, wire.LimitText(m.GetHost()), c.host)
+		return transport.Malformed("%s is answered by host %q, not by %s", c.address, transport.LimitText(m.GetHost()), c.host)
 	}
-	return wire.CheckPairs(m.GetPairs())
+	return transport.CheckPairs(m.GetPairs())
 }
 
-func (c *partnerClient) setOut(out wire.Outbox[*witnessv1.LinkRequest]) {
+func (c *partnerClient) setOut(out transport.Outbox[*witnessv1.LinkRequest]) {
 	c.partners.mu.Lock()
 	defer c.partners.mu.Unlock()
 	c.out = out
 }
 
-func (c *partnerClient) reportState(state wire.SessionState) {
+func (c *partnerClient) reportState(state transport.SessionState) {
 	state.Endpoint, state.Node = c.address, c.host
 	if state != c.reported {
 		c.reported = state
@@ -178,7 +178,7 @@ func (p *pending) recordAnswer(sequence uint64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if sequence <= p.last || sequence > p.newest {
-		return wire.Malformed("answer to request %d; the newest is %d, of which %d was answered last",
+		return transport.Malformed("answer to request %d; the newest is %d, of which %d was answered last",
 			sequence, p.newest, p.last)
 	}
 	p.last = sequence

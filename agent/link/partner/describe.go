@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/identity"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 // MaxDescription limits an instance's description, in bytes. It fits a pg_hba.conf with a few thousand rules.
@@ -55,19 +55,19 @@ func (p *Partners) linkTo(host string) grpc.ClientConnInterface {
 
 // Describe fetches a description from the agent at an address, for callers without a link.
 func Describe(
-	ctx context.Context, endpoint string, dial wire.DialFunc, who *identity.Keeper, accept identity.Accept, pair string,
+	ctx context.Context, endpoint string, dial transport.DialFunc, who *identity.Keeper, accept identity.Accept, pair string,
 ) (Description, error) {
 	if dial == nil {
-		dial = wire.DialTCP
+		dial = transport.DialTCP
 	}
 	var found Description
-	err := wire.CallOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
+	err := transport.CallOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
 		var err error
 		found, err = fetchDescription(ctx, c, pair, Description{})
 		return err
 	})
 	if err != nil {
-		_, detail, _ := wire.ClassifyError(err)
+		_, detail, _ := transport.ClassifyError(err)
 		return Description{}, fmt.Errorf("ask %s for its configuration: %s", endpoint, detail)
 	}
 	return found, nil
@@ -77,24 +77,24 @@ func Describe(
 // to any host, because the address may have been reused.
 func (p *Partners) HasLeft(ctx context.Context, address, pair string) bool {
 	who := p.options.Identity.Dialer(identity.Only(identity.Host))
-	err := wire.CallOnce(ctx, address, p.options.Dial, who, func(ctx context.Context, c *grpc.ClientConn) error {
+	err := transport.CallOnce(ctx, address, p.options.Dial, who, func(ctx context.Context, c *grpc.ClientConn) error {
 		_, err := fetchDescription(ctx, c, pair, Description{})
 		return err
 	})
 	if err == nil {
 		return false
 	}
-	reason, _, _ := wire.ClassifyError(err)
-	return reason == wire.ReasonNotPartner
+	reason, _, _ := transport.ClassifyError(err)
+	return reason == transport.ReasonNotPartner
 }
 
 func fetchDescription(
 	ctx context.Context, conn grpc.ClientConnInterface, pair string, known Description,
 ) (Description, error) {
-	ctx, cancel := context.WithTimeout(ctx, wire.OpenTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transport.OpenTimeout)
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).Describe(ctx,
-		&witnessv1.DescribeRequest{Pair: wire.ToUTF8(pair), Known: known.stamp}, grpc.MaxCallRecvMsgSize(MaxDescription+1024))
+		&witnessv1.DescribeRequest{Pair: transport.ToUTF8(pair), Known: known.stamp}, grpc.MaxCallRecvMsgSize(MaxDescription+1024))
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return Description{}, nil
@@ -136,7 +136,7 @@ func (a *partnerServer) admitCall(ctx context.Context, pair string) (*inboundPee
 	if a.partners.countRequest(who) > 0 {
 		a.partners.options.OnTurnedAway(TurnedRequests)
 		err = status.Error(codes.ResourceExhausted, "rate limit exceeded")
-	} else if bad := wire.CheckName("the pair's id", pair); bad != nil {
+	} else if bad := transport.CheckName("the pair's id", pair); bad != nil {
 		err = status.Error(codes.InvalidArgument, bad.Error())
 	}
 	if err != nil {

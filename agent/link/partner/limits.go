@@ -10,10 +10,10 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/admission"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/identity/connlimit"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // A primary's lease may depend on this server, so other hosts must not exhaust it. Any host certificate can open
@@ -37,8 +37,8 @@ const (
 // TurnedAway lists all reasons.
 func TurnedAway() []string {
 	return []string{
-		admission.Handshakes, admission.Connections, admission.FailedHandshake, admission.Pings, admission.Calls,
-		admission.Message, TurnedStranger, TurnedLinks, TurnedRequests,
+		connlimit.Handshakes, connlimit.Connections, connlimit.FailedHandshake, connlimit.Pings, connlimit.Calls,
+		connlimit.Message, TurnedStranger, TurnedLinks, TurnedRequests,
 	}
 }
 
@@ -49,14 +49,14 @@ func (p *Partners) wrapListener(l net.Listener) (net.Listener, credentials.Trans
 	if p.options.Identity == nil {
 		return l, insecure.NewCredentials()
 	}
-	return admission.Listen(l, admission.Options{
+	return connlimit.Listen(l, connlimit.Options{
 		Identity: p.options.Identity, Accept: identity.Only(identity.Host), Protocols: []string{identity.HTTP2},
 		Turned: p.options.OnTurnedAway, Log: p.options.Logger,
-		Limits: admission.Limits{
-			Shake: wire.OpenTimeout, Chance: 100 * time.Millisecond, ShakesOfOne: 32, Shakes: 512,
+		Limits: connlimit.Limits{
+			Shake: transport.OpenTimeout, Chance: 100 * time.Millisecond, ShakesOfOne: 32, Shakes: 512,
 			OpenOf: func(identity.Identity) int { return 16 },
 		},
-	}), admission.ServerCredentials()
+	}), connlimit.ServerCredentials()
 }
 
 // inboundPeer holds the limits of a partner that connects to this host. With --insecure all callers share one,
@@ -78,14 +78,14 @@ func (p *Partners) admitLink(ctx context.Context) (*inboundPeer, error) {
 	who, proved := identity.PeerOf(ctx)
 	g, limit := &inboundPeer{name: who.Name, proved: proved, left: requestBurst, at: clock.Now()}, maxLinksPerPartner
 	if !proved {
-		limit = wire.MaxLinks
+		limit = transport.MaxLinks
 	}
 	if err := p.checkPartner(g); err != nil {
 		return nil, err
 	}
 	if g = p.acquireLink(g, limit); g == nil {
 		p.options.OnTurnedAway(TurnedLinks)
-		return nil, wire.NewRefusal(codes.ResourceExhausted, reasonTooManyLinks,
+		return nil, transport.NewRefusal(codes.ResourceExhausted, reasonTooManyLinks,
 			"connection limit reached: %d links are open", limit)
 	}
 	return g, nil
@@ -122,7 +122,7 @@ func (p *Partners) checkPartner(g *inboundPeer) error {
 		return nil
 	}
 	p.options.OnTurnedAway(TurnedStranger)
-	return wire.NewRefusal(codes.Unavailable, wire.ReasonNotPartner,
+	return transport.NewRefusal(codes.Unavailable, transport.ReasonNotPartner,
 		"host %s knows of no pair that it shares with host %s",
 		p.options.Host, g.name)
 }

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/link/transport"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -53,13 +53,13 @@ type loop struct {
 }
 
 func (l *loop) handleRequest(
-	_ context.Context, from string, says []hold.PartnerMessage,
-) ([]hold.PartnerMessage, error) {
+	_ context.Context, from string, says []lease.PartnerMessage,
+) ([]lease.PartnerMessage, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range says {
-		if from == "" || s.Pair == "" || len(s.Pair) > wire.MaxName || s.Longest < 0 || s.Longest > wire.MaxLength ||
-			s.Lease < 0 || s.Lease > wire.MaxLength || len(s.Refused) > wire.MaxText || len(s.Engine.Step) > wire.MaxText {
+		if from == "" || s.Pair == "" || len(s.Pair) > transport.MaxName || s.Longest < 0 || s.Longest > transport.MaxLength ||
+			s.Lease < 0 || s.Lease > transport.MaxLength || len(s.Refused) > transport.MaxText || len(s.Engine.Step) > transport.MaxText {
 			l.invalid = from + " says " + s.Pair
 		}
 	}
@@ -120,7 +120,7 @@ func FuzzLink(f *testing.F) {
 func serveLink(f *testing.F, l *loop) witnessv1.PartnerServiceClient {
 	f.Helper()
 	p := NewPartners(Options{Host: "db2", Start: "1", OnAsk: l.handleRequest,
-		OnAnswer: func(string, uint64, []hold.PartnerMessage) {}})
+		OnAnswer: func(string, uint64, []lease.PartnerMessage) {}})
 	listener := bufconn.Listen(1 << 20)
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
@@ -164,12 +164,12 @@ func playPartner(t *testing.T, client witnessv1.PartnerServiceClient, course []*
 			return
 		}
 		if code := status.Code(err); err != nil {
-			if code != codes.InvalidArgument && code != codes.ResourceExhausted || len(err.Error()) > wire.MaxText {
+			if code != codes.InvalidArgument && code != codes.ResourceExhausted || len(err.Error()) > transport.MaxText {
 				t.Fatalf("the link ended with %v: %.300s", code, err.Error())
 			}
 			return
 		}
-		if !sent[m.GetSequence()] || m.GetHost() != "db2" || proto.Size(m) > wire.MaxMessage {
+		if !sent[m.GetSequence()] || m.GetHost() != "db2" || proto.Size(m) > transport.MaxMessage {
 			t.Fatalf("answered %.300v", m)
 		}
 	}

@@ -9,12 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/tickle"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/agent/routing/vip"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 // Options configures [Partners]. Callbacks run concurrently on the links' goroutines; one that blocks
@@ -22,21 +22,21 @@ import (
 type Options struct {
 	Host   string // this host's name in pairs
 	Start  string // identifies this agent process
-	Dial   wire.DialFunc
+	Dial   transport.DialFunc
 	Logger *slog.Logger // nil: none
 	// Identity authenticates this host as client and server; nil disables authentication.
 	Identity *identity.Keeper
 	// Clients has an entry for each instance with a virtual address.
-	Clients []tickle.ClientTracker
+	Clients []vip.ClientTracker
 
 	// OnAnswer delivers a partner's response to the request with that sequence.
-	OnAnswer func(partner string, sequence uint64, says []hold.PartnerMessage)
+	OnAnswer func(partner string, sequence uint64, says []lease.PartnerMessage)
 	// OnHighest precedes OnAnswer if the partner has received a later request from this agent process than the one that
 	// it answers (rule R31). May be nil.
 	OnHighest func(partner string, sequence uint64)
 	// OnAsk answers a partner's request, and must return when ctx is canceled. After a timeout or an error the
 	// request is dropped, and the partner retries with its next heartbeat.
-	OnAsk func(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error)
+	OnAsk func(ctx context.Context, from string, says []lease.PartnerMessage) ([]lease.PartnerMessage, error)
 	// OnDescribe returns the description of the instance paired with partner, or nil. It must not block. partner
 	// is empty if unauthenticated. May be nil.
 	OnDescribe func(partner, pair string) []byte
@@ -51,7 +51,7 @@ type Options struct {
 	OnServerCertificate func(ctx context.Context, partner, pair string) ([]byte, error)
 	// OnState is called when a link's state changes. Node is the partner host, and Endpoint is its address. A link
 	// is up after its first response. May be nil.
-	OnState func(wire.SessionState)
+	OnState func(transport.SessionState)
 	// OnOpen is called when a link starts to accept requests. Earlier ones were dropped. May be nil.
 	OnOpen func(partner string)
 	// OnStranger is called each time a partner refuses a link because it does not yet, or no longer, know a pair
@@ -81,26 +81,26 @@ var (
 // Partners maintains one outbound link to each partner host, and serves their inbound links.
 type Partners struct {
 	options Options
-	changed wire.Outbox[struct{}]
+	changed transport.Outbox[struct{}]
 
 	mu      sync.Mutex
 	peers   map[string]string // wanted: link address by host
 	callers map[string]*partnerClient
 	inbound map[string]*inboundPeer // by the name in the certificate
 	// received has the sequences of the requests of present and former peers.
-	received map[string]reporting.Sequences
+	received map[string]timing.Sequences
 }
 
 // NewPartners prepares the links; Run opens them, Serve answers.
 func NewPartners(o Options) *Partners {
 	if o.Dial == nil {
-		o.Dial = wire.DialTCP
+		o.Dial = transport.DialTCP
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	if o.OnState == nil {
-		o.OnState = func(wire.SessionState) {}
+		o.OnState = func(transport.SessionState) {}
 	}
 	if o.OnDescribe == nil {
 		o.OnDescribe = func(string, string) []byte { return nil }
@@ -122,10 +122,10 @@ func NewPartners(o Options) *Partners {
 	}
 	return &Partners{
 		options:  o,
-		changed:  wire.NewOutbox[struct{}](),
+		changed:  transport.NewOutbox[struct{}](),
 		callers:  map[string]*partnerClient{},
 		inbound:  map[string]*inboundPeer{},
-		received: map[string]reporting.Sequences{},
+		received: map[string]timing.Sequences{},
 	}
 }
 
@@ -145,7 +145,7 @@ func (p *Partners) SetPeers(addresses map[string]string) {
 
 // Run maintains the links until ctx is canceled. Call it once.
 func (p *Partners) Run(ctx context.Context) error {
-	if err := wire.CheckName("host", p.options.Host); err != nil {
+	if err := transport.CheckName("host", p.options.Host); err != nil {
 		return fmt.Errorf("links to partners: %w", err)
 	}
 	var running sync.WaitGroup
@@ -187,13 +187,13 @@ func (p *Partners) reconcileLinks(ctx context.Context, running *sync.WaitGroup) 
 // Send sends a request to a partner and never blocks. The request is dropped if the link is down, because it
 // would be stale after a reconnect. Any response goes to OnAnswer with the sequence, which must increase with
 // every request to the same host.
-func (p *Partners) Send(host string, sequence uint64, says []hold.PartnerMessage) {
+func (p *Partners) Send(host string, sequence uint64, says []lease.PartnerMessage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.callers[host]; c != nil && c.out != nil {
 		c.out.Put(&witnessv1.LinkRequest{
-			Host: wire.ToUTF8(p.options.Host), Start: wire.ToUTF8(p.options.Start), Sequence: sequence,
-			Pairs: wire.EncodePartnerPairs(says),
+			Host: transport.ToUTF8(p.options.Host), Start: transport.ToUTF8(p.options.Start), Sequence: sequence,
+			Pairs: transport.EncodePartnerPairs(says),
 		})
 	}
 }

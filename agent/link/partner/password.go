@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -21,9 +21,9 @@ func (p *Partners) Password(ctx context.Context, host, pair string) (string, err
 	if conn == nil {
 		return "", fmt.Errorf("ask the agent of %s for the replication password: %w", host, errNoLink)
 	}
-	ctx, cancel := context.WithTimeout(ctx, wire.OpenTimeout)
+	ctx, cancel := context.WithTimeout(ctx, transport.OpenTimeout)
 	defer cancel()
-	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx, &witnessv1.PasswordRequest{Pair: wire.ToUTF8(pair)})
+	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx, &witnessv1.PasswordRequest{Pair: transport.ToUTF8(pair)})
 	if status.Code(err) == codes.Unimplemented {
 		err = errors.New("it runs an older release that does not share the password; upgrade it")
 	}

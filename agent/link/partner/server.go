@@ -17,9 +17,9 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/admission"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/identity/connlimit"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -28,14 +28,14 @@ func (p *Partners) Serve(ctx context.Context, listener net.Listener) error {
 	listener, inside := p.wrapListener(listener)
 	server := grpc.NewServer(
 		grpc.Creds(inside),
-		grpc.MaxRecvMsgSize(wire.MaxMessage), grpc.MaxSendMsgSize(wire.MaxMessage),
-		grpc.MaxConcurrentStreams(wire.MaxStreams), grpc.MaxHeaderListSize(16<<10),
-		grpc.ConnectionTimeout(wire.OpenTimeout),
+		grpc.MaxRecvMsgSize(transport.MaxMessage), grpc.MaxSendMsgSize(transport.MaxMessage),
+		grpc.MaxConcurrentStreams(transport.MaxStreams), grpc.MaxHeaderListSize(16<<10),
+		grpc.ConnectionTimeout(transport.OpenTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
-			Time: wire.KeepaliveTime, Timeout: wire.KeepaliveTimeout, MaxConnectionIdle: time.Minute,
+			Time: transport.KeepaliveTime, Timeout: transport.KeepaliveTimeout, MaxConnectionIdle: time.Minute,
 		}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
-			MinTime: wire.KeepaliveMinTime, PermitWithoutStream: true,
+			MinTime: transport.KeepaliveMinTime, PermitWithoutStream: true,
 		}),
 		grpc.WaitForHandlers(true),
 	)
@@ -70,7 +70,7 @@ func (a *partnerServer) Link(stream linkServer) error {
 	}
 	defer a.partners.releaseLink(who)
 	ctx, cancel := context.WithCancel(stream.Context())
-	requests := wire.NewOutbox[*witnessv1.LinkRequest]()
+	requests := transport.NewOutbox[*witnessv1.LinkRequest]()
 	var answering sync.WaitGroup
 	answering.Go(func() { a.answerRequests(ctx, stream, requests) })
 	err = a.receiveRequests(stream, who, requests)
@@ -83,7 +83,7 @@ type linkServer = grpc.BidiStreamingServer[witnessv1.LinkRequest, witnessv1.Link
 
 // receiveRequests returns when the stream ends or delivers an invalid request.
 func (a *partnerServer) receiveRequests(
-	stream linkServer, who *inboundPeer, requests wire.Outbox[*witnessv1.LinkRequest],
+	stream linkServer, who *inboundPeer, requests transport.Outbox[*witnessv1.LinkRequest],
 ) error {
 	var last *witnessv1.LinkRequest
 	for {
@@ -93,12 +93,12 @@ func (a *partnerServer) receiveRequests(
 		}
 		if err != nil {
 			if status.Code(err) == codes.ResourceExhausted {
-				a.partners.options.OnTurnedAway(admission.Message)
+				a.partners.options.OnTurnedAway(connlimit.Message)
 			}
 			return err // already a gRPC error
 		}
 		if who.proved && who.name != m.GetHost() {
-			return status.Errorf(codes.PermissionDenied, "host %s claims to be host %q", who.name, wire.LimitText(m.GetHost()))
+			return status.Errorf(codes.PermissionDenied, "host %s claims to be host %q", who.name, transport.LimitText(m.GetHost()))
 		}
 		if err := a.partners.checkPartner(who); err != nil { // the partner may have been replaced
 			return err
@@ -120,23 +120,23 @@ func (a *partnerServer) receiveRequests(
 
 // checkRequest rejects an invalid request. last is the previous request on the stream, or nil.
 func (a *partnerServer) checkRequest(m, last *witnessv1.LinkRequest) error {
-	if err := cmp.Or(wire.CheckName("host", m.GetHost()), wire.CheckName("start", m.GetStart())); err != nil {
+	if err := cmp.Or(transport.CheckName("host", m.GetHost()), transport.CheckName("start", m.GetStart())); err != nil {
 		return err
 	}
 	switch {
 	case m.GetHost() == a.partners.options.Host:
-		return wire.Malformed("%s is the name of this host: two agents use it", m.GetHost())
+		return transport.Malformed("%s is the name of this host: two agents use it", m.GetHost())
 	case last != nil && (m.GetHost() != last.GetHost() || m.GetStart() != last.GetStart()):
-		return wire.Malformed("the link of host %s carries a request from %s", last.GetHost(), m.GetHost())
+		return transport.Malformed("the link of host %s carries a request from %s", last.GetHost(), m.GetHost())
 	case m.GetSequence() <= last.GetSequence():
-		return wire.Malformed("request %d after request %d", m.GetSequence(), last.GetSequence())
+		return transport.Malformed("request %d after request %d", m.GetSequence(), last.GetSequence())
 	}
-	return wire.CheckPairs(m.GetPairs())
+	return transport.CheckPairs(m.GetPairs())
 }
 
 // answerRequests passes requests to the agent one at a time, and sends the responses.
 func (a *partnerServer) answerRequests(
-	ctx context.Context, stream linkServer, requests wire.Outbox[*witnessv1.LinkRequest],
+	ctx context.Context, stream linkServer, requests transport.Outbox[*witnessv1.LinkRequest],
 ) {
 	for {
 		select {
@@ -159,14 +159,14 @@ func (a *partnerServer) answerRequests(
 func (a *partnerServer) callHandler(ctx context.Context, m *witnessv1.LinkRequest) (*witnessv1.LinkResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, handlerTimeout)
 	defer cancel()
-	says, err := a.partners.options.OnAsk(ctx, m.GetHost(), wire.DecodePartnerPairs(m.GetPairs()))
+	says, err := a.partners.options.OnAsk(ctx, m.GetHost(), transport.DecodePartnerPairs(m.GetPairs()))
 	if err != nil {
 		return nil, err
 	}
 	o := a.partners.options
 	return &witnessv1.LinkResponse{
-		Host: wire.ToUTF8(o.Host), Start: wire.ToUTF8(o.Start), Sequence: m.GetSequence(),
-		Pairs: wire.EncodePartnerPairs(says), HighestSequence: a.partners.recordSequence(m),
+		Host: transport.ToUTF8(o.Host), Start: transport.ToUTF8(o.Start), Sequence: m.GetSequence(),
+		Pairs: transport.EncodePartnerPairs(says), HighestSequence: a.partners.recordSequence(m),
 	}, nil
 }
 

@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/link/transport"
 )
 
 // withUserTimeout sets TCP_USER_TIMEOUT on the connections of a listener. gRPC sets it only on a bare *net.TCPConn, and
@@ -20,7 +20,7 @@ func (l userTimeoutListener) Accept() (net.Conn, error) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {
 			_ = raw.Control(func(fd uintptr) {
-				_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(wire.KeepaliveTimeout.Milliseconds()))
+				_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(transport.KeepaliveTimeout.Milliseconds()))
 			})
 		}
 	}

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/agent/link/transport"
 )
 
 func TestAcceptedConnectionsHaveAUserTimeout(t *testing.T) {
@@ -32,7 +32,7 @@ func TestAcceptedConnectionsHaveAUserTimeout(t *testing.T) {
 	}
 	defer file.Close()
 	got, err := unix.GetsockoptInt(int(file.Fd()), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
-	if err != nil || int64(got) != wire.KeepaliveTimeout.Milliseconds() {
+	if err != nil || int64(got) != transport.KeepaliveTimeout.Milliseconds() {
 		t.Errorf("TCP_USER_TIMEOUT is %d ms, %v", got, err)
 	}
 }

@@ -11,11 +11,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/agent/internal/tickle"
-	"github.com/witnessd/witnessd/agent/link/internal/wire"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/agent/routing/vip"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 const (
@@ -56,7 +56,7 @@ func (c *partnerClient) watchClients(ctx context.Context) {
 	}
 	for {
 		who := o.Identity.Dialer(identity.Named(identity.Host, c.host))
-		err := wire.RunConnection(ctx, c.address, o.Dial, who, wire.WithPartners(), open, receive)
+		err := transport.RunConnection(ctx, c.address, o.Dial, who, transport.WithPartners(), open, receive)
 		if status.Code(err) == codes.Unimplemented || clock.Sleep(ctx, watchRetryDelay) != nil {
 			return // An older agent is asked again on the next link, which follows its upgrade.
 		}
@@ -75,13 +75,13 @@ func (a *partnerServer) WatchClients(
 	a.partners.releaseLink(who) // A watch must not take the place of a link.
 	limit := int32(maxWatchesPerPartner)
 	if !who.proved {
-		limit = wire.MaxLinks
+		limit = transport.MaxLinks
 	}
 	defer who.watches.Add(-1)
 	if who.watches.Add(1) > limit {
 		return status.Errorf(codes.ResourceExhausted, "connection limit reached: %d watches are open", limit)
 	}
-	sent, resent := map[string][]tickle.Connection{}, clock.Now()
+	sent, resent := map[string][]vip.Connection{}, clock.Now()
 	for delay := listInterval; ; {
 		began := clock.Now()
 		if began.Sub(resent) >= resendInterval {
@@ -106,8 +106,8 @@ func (a *partnerServer) WatchClients(
 	}
 }
 
-func encodeClients(list []tickle.Connection) (clients []*witnessv1.ClientConnections) {
-	for _, group := range tickle.GroupByClient(list) {
+func encodeClients(list []vip.Connection) (clients []*witnessv1.ClientConnections) {
+	for _, group := range vip.GroupByClient(list) {
 		m := &witnessv1.ClientConnections{
 			ServerAddress: group[0].Server.Addr().AsSlice(), ServerPort: uint32(group[0].Server.Port()),
 			ClientAddress: group[0].Client.Addr().AsSlice(),
@@ -121,7 +121,7 @@ func encodeClients(list []tickle.Connection) (clients []*witnessv1.ClientConnect
 }
 
 // decodeClients drops malformed connections, and those beyond the limit.
-func decodeClients(clients []*witnessv1.ClientConnections) (list []tickle.Connection) {
+func decodeClients(clients []*witnessv1.ClientConnections) (list []vip.Connection) {
 	decode := func(address []byte, port uint32) (netip.AddrPort, bool) {
 		ip, ok := netip.AddrFromSlice(address)
 		return netip.AddrPortFrom(ip.Unmap(), uint16(port)), ok && port <= math.MaxUint16
@@ -129,8 +129,8 @@ func decodeClients(clients []*witnessv1.ClientConnections) (list []tickle.Connec
 	for _, m := range clients {
 		server, valid := decode(m.GetServerAddress(), m.GetServerPort())
 		for _, port := range m.GetClientPorts() {
-			if client, ok := decode(m.GetClientAddress(), port); ok && valid && len(list) < tickle.MaxConnections {
-				list = append(list, tickle.Connection{Server: server, Client: client})
+			if client, ok := decode(m.GetClientAddress(), port); ok && valid && len(list) < vip.MaxTickles {
+				list = append(list, vip.Connection{Server: server, Client: client})
 			}
 		}
 	}

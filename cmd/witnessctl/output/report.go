@@ -1,23 +1,23 @@
 package output
 
-import "github.com/witnessd/witnessd/proto/view/incident"
+import "github.com/witnessd/witnessd/internal/view"
 
 type (
 	// DrillReport is the output of report: the drills, undrilled pairs and real outages of a period.
-	DrillReport = incident.DrillReport
+	DrillReport = view.DrillReport
 	// DrillResult holds the measurements of one drill.
-	DrillResult = incident.DrillResult
+	DrillResult = view.DrillResult
 	// Incident is a failover, or an outage without one, as the event at its end records it.
-	Incident = incident.Incident
+	Incident = view.Incident
 )
 
 // The kinds of incidents.
 const (
-	IncidentFailover        = incident.Failover
-	IncidentForced          = incident.Forced
-	IncidentOutage          = incident.Outage
-	IncidentDrill           = incident.Drill
-	IncidentBreakGlass      = incident.BreakGlass
-	IncidentForcedPromotion = incident.ForcedPromotion
-	IncidentSiteFailover    = incident.SiteFailover
+	IncidentFailover        = view.IncidentFailover
+	IncidentForced          = view.Forced
+	IncidentOutage          = view.IncidentOutage
+	IncidentDrill           = view.Drill
+	IncidentBreakGlass      = view.BreakGlass
+	IncidentForcedPromotion = view.ForcedPromotion
+	IncidentSiteFailover    = view.SiteFailover
 )

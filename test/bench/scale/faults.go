@@ -12,9 +12,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // measureEvent runs an event, and prints the agents' counters and the time since the instant that the event
@@ -32,12 +32,12 @@ func (b *bench) measureEvent(what string, happens func() (time.Time, error)) err
 	if what != settling {
 		b.table += fmt.Sprintf("| %s | %.1f s |\n", what, took.Seconds())
 	}
-	time.Sleep(lease) // missed renewals only show when leases expire
+	time.Sleep(leaseDuration) // missed renewals only show when leases expire
 	after, err := b.workers.readState(nil)
 	if err != nil {
 		return err
 	}
-	nodes, err := readUsage(slices.DeleteFunc(slices.Clone(b.fleet.Nodes), (*fleet.Node).Ended))
+	nodes, err := readUsage(slices.DeleteFunc(slices.Clone(b.fleet.Nodes), (*lab.Node).Ended))
 	fmt.Printf("%s %.1f s\n  %s; the nodes have %s\n", what, took.Seconds(), after.formatSince(before),
 		formatMemory(nodes))
 	return err
@@ -95,7 +95,7 @@ type leaderCrash struct {
 
 // halfOfThePrimaries fails one half with the leader, and the other half without.
 func halfOfThePrimaries(kill bool) loss {
-	whilePromoting := leaderCrash{happens: kill, after: lease + 200*time.Millisecond}
+	whilePromoting := leaderCrash{happens: kill, after: leaseDuration + 200*time.Millisecond}
 	return loss{what: "half of the primaries lost", leader: whilePromoting, victim: func(primary int) int {
 		if primary%4 < 2 == kill {
 			return -1
@@ -135,7 +135,7 @@ func (b *bench) failHosts(ctx context.Context, l loss) error {
 		what := fmt.Sprintf("%s (%d pairs)%s; from the leases' end, all commit again after", l.what,
 			lost.size()*b.instances, also)
 		return b.measureEvent(what, func() (time.Time, error) {
-			ends = time.Now().Add(lease)
+			ends = time.Now().Add(leaseDuration)
 			if err := b.workers.callAll("Worker.Lose", lost); err != nil {
 				return ends, err
 			}

@@ -11,16 +11,16 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/internal/lineage"
-	"github.com/witnessd/witnessd/internal/reporting"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
 const (
 	// heartbeat, lease and guard are those of the default profile.
-	heartbeat, lease, guard = 500 * time.Millisecond, 3 * time.Second, 300 * time.Millisecond
+	heartbeat, leaseDuration, guard = 500 * time.Millisecond, 3 * time.Second, 300 * time.Millisecond
 	// promotionTime is the time from a new primary's first lease until its database accepts writes, as with a
 	// small PostgreSQL.
 	promotionTime = 200 * time.Millisecond
@@ -47,20 +47,20 @@ type host struct {
 	sequence  uint64
 	sent      [64]time.Time // by sequence; zero: answered
 	term      uint64
-	schedule  reporting.Schedule[time.Duration] // since cameAt
-	interval  time.Duration                     // as last set by the witness
-	up        map[string]bool                   // sessions
+	schedule  timing.Schedule[time.Duration] // since cameAt
+	interval  time.Duration                  // as last set by the witness
+	up        map[string]bool                // sessions
 	instances []instance
 }
 
 // instance is a host's part in one pair. All instances of a host have the same partner and role.
 type instance struct {
 	pair  string
-	last  hold.WitnessResponse // the witness's last response
-	lease time.Time            // end of the witness's lease, as its holder counts it; zero: it has none to lose
+	last  lease.WitnessResponse // the witness's last response
+	lease time.Time             // end of the witness's lease, as its holder counts it; zero: it has none to lose
 	// missed is the last epoch in which the host reported that its promise to a lost primary had expired. That
 	// primary may be back when the response arrives.
-	missed hold.Epoch
+	missed lease.Epoch
 	// servingFrom is when a primary starts to accept writes; zero while its promotion waits for a lease.
 	servingFrom time.Time
 }
@@ -73,7 +73,7 @@ func (h *host) start(ctx context.Context) {
 	defer h.mu.Unlock()
 	ctx, h.stop = context.WithCancel(ctx)
 	h.cameAt = time.Now()
-	h.schedule = reporting.Schedule[time.Duration]{}
+	h.schedule = timing.Schedule[time.Duration]{}
 	h.sequence, h.term, h.sent, h.interval, h.up = 0, 0, [64]time.Time{}, 0, map[string]bool{}
 	for n := range h.instances {
 		h.instances[n].lease = time.Time{}
@@ -120,7 +120,7 @@ func (h *host) cutPower() {
 		// The partner misses the next heartbeat, and reports again when its promise ends.
 		h.missedAt = h.lostAt.Add(2*heartbeat - rand.N(heartbeat))
 		time.AfterFunc(time.Until(h.missedAt), h.partner.sendHeartbeat)
-		time.AfterFunc(lease, h.partner.sendHeartbeat)
+		time.AfterFunc(leaseDuration, h.partner.sendHeartbeat)
 	}
 }
 
@@ -145,7 +145,7 @@ func (h *host) asPartner() partnerView {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.link == nil {
-		return partnerView{lostAt: h.lostAt, reachable: time.Since(h.lostAt) < lease, overdue: !time.Now().Before(h.missedAt)}
+		return partnerView{lostAt: h.lostAt, reachable: time.Since(h.lostAt) < leaseDuration, overdue: !time.Now().Before(h.missedAt)}
 	}
 	return partnerView{reachable: true, follows: h.instances[0].last.Mirror == h.name}
 }
@@ -207,8 +207,8 @@ func (h *host) untilHeartbeat(partner partnerView) time.Duration {
 	return h.schedule.Next(h.cadence(partner)) - time.Since(h.cameAt)
 }
 
-func (h *host) cadence(partner partnerView) (c reporting.Cadence) {
-	policy := reporting.Policy{Heartbeat: heartbeat, Lease: lease, Guard: guard}
+func (h *host) cadence(partner partnerView) (c timing.Cadence) {
+	policy := timing.ReportPolicy{Heartbeat: heartbeat, Lease: leaseDuration, Guard: guard}
 	for n := range h.instances {
 		c = c.Merge(policy.Cadence(h.interval, !h.isIdle(&h.instances[n], partner)))
 	}
@@ -217,12 +217,12 @@ func (h *host) cadence(partner partnerView) (c reporting.Cadence) {
 
 func (h *host) isPrimary(i *instance) bool { return i.last.Epoch > 0 && i.last.Primary == h.name }
 
-// isIdle stands in for hold.State.Urgent, which needs a database and a link to the partner.
+// isIdle stands in for lease.State.Urgent, which needs a database and a link to the partner.
 func (h *host) isIdle(i *instance, partner partnerView) bool {
 	switch {
 	case i.last.Epoch == 0:
 		return false
-	case h.isPrimary(i) && i.last.Right == hold.RightSole:
+	case h.isPrimary(i) && i.last.Right == lease.RightSole:
 		return !partner.follows // otherwise it requests arming
 	}
 	return !partner.overdue
@@ -232,11 +232,11 @@ func (h *host) isIdle(i *instance, partner partnerView) bool {
 func (h *host) countExpired(now time.Time, partner partnerView) {
 	for n := range h.instances {
 		i := &h.instances[n]
-		if !h.isPrimary(i) || i.last.Right != hold.RightLeased || i.lease.IsZero() || now.Before(i.lease) {
+		if !h.isPrimary(i) || i.last.Right != lease.RightLeased || i.lease.IsZero() || now.Before(i.lease) {
 			continue
 		}
 		// A mirror's last promise was requested up to a heartbeat before its loss.
-		const partnerLeaseLeft = lease - heartbeat - guard
+		const partnerLeaseLeft = leaseDuration - heartbeat - guard
 		if !partner.lostAt.IsZero() && now.Sub(partner.lostAt) > partnerLeaseLeft {
 			i.lease = time.Time{}
 			h.stats.count(stopped)
@@ -254,7 +254,7 @@ func (h *host) buildReport(n int, now time.Time, partner partnerView) link.PairR
 	}
 	r.Pair, r.Known, r.Epoch, r.Primary = i.pair, i.pair != "", s.Epoch, s.Primary
 	r.Revision, r.Longest, r.Calm = s.Revision, s.Longest, h.isIdle(i, partner)
-	r.Engine = hold.Observation{Running: true, Run: "1", SystemID: "7", Timeline: 1, Position: 1}
+	r.Engine = lease.Observation{Running: true, Run: "1", SystemID: "7", Timeline: 1, Position: 1}
 	if s.Epoch > 0 {
 		r.Engine.Position = uint64(now.UnixMilli()) // clients write
 		addHistory(&r.Report, s)
@@ -272,30 +272,30 @@ func (h *host) buildReport(n int, now time.Time, partner partnerView) link.PairR
 				i.missed = s.Epoch
 			}
 		}
-		r.Engine.Role, r.Engine.Following, r.Engine.Promotable = hold.RoleMirror, partner.lostAt.IsZero(), true
+		r.Engine.Role, r.Engine.Following, r.Engine.Promotable = lease.RoleMirror, partner.lostAt.IsZero(), true
 		return r
 	}
 	r.AskLease, r.ServesFor, r.HearsPartner = true, max(0, i.lease.Sub(now)), partner.reachable
 	if r.Serving = !i.servingFrom.IsZero() && !now.Before(i.servingFrom); !r.Serving {
-		r.Engine.Role, r.Engine.Promotable = hold.RoleMirror, true
+		r.Engine.Role, r.Engine.Promotable = lease.RoleMirror, true
 		return r
 	}
-	if s.Right == hold.RightSole {
+	if s.Right == lease.RightSole {
 		r.ServesFor = -1
 	}
-	r.Engine.Role, r.Engine.MirrorAttached, r.Engine.Commits = hold.RolePrimary, partner.follows, hold.CommitsHeld
+	r.Engine.Role, r.Engine.MirrorAttached, r.Engine.Commits = lease.RolePrimary, partner.follows, lease.CommitsHeld
 	r.RequestRevision = s.Revision
 	switch gone := !partner.lostAt.IsZero() && now.Sub(partner.lostAt) > s.Timing.MirrorTimeout; {
-	case s.Right == hold.RightSole && partner.follows:
-		r.Request = hold.RequestArm
-	case s.Right == hold.RightLeased && gone:
-		r.Request, r.RequestCause = hold.RequestExpose, "its mirror is unreachable"
+	case s.Right == lease.RightSole && partner.follows:
+		r.Request = lease.RequestArm
+	case s.Right == lease.RightLeased && gone:
+		r.Request, r.RequestCause = lease.RequestExpose, "its mirror is unreachable"
 	}
 	return r
 }
 
 // addHistory adds the longest history that an agent reports, and a mark at its end.
-func addHistory(r *hold.Report, last *hold.WitnessResponse) {
+func addHistory(r *lease.Report, last *lease.WitnessResponse) {
 	end := lineage.Point{Series: 7 << 60, Branch: uint64(last.Epoch) << 32, Offset: r.Engine.Position}
 	r.Engine.History = &lineage.History{Ends: slices.Repeat([]lineage.Point{end}, lineage.MaxReported), Exact: true}
 	if r.Marks = last.Marks; r.Marks.Since > 0 {
@@ -325,7 +325,7 @@ func (h *host) handleAnswer(a link.Answer) {
 		if p.Mute || p.Says.Revision < i.last.Revision {
 			continue
 		}
-		if p.Says.Epoch != i.last.Epoch || i.last.Right != hold.RightLeased {
+		if p.Says.Epoch != i.last.Epoch || i.last.Right != lease.RightLeased {
 			i.lease = time.Time{}
 		}
 		if i.last.Epoch > 0 && i.last.Mirror == h.name && p.Says.Primary == h.name && i.missed != i.last.Epoch {
@@ -381,8 +381,8 @@ func (h *host) readStatus() hostStatus {
 	for n := range h.instances {
 		i := &h.instances[n]
 		s.primary = s.primary && h.isPrimary(i)
-		s.alone = s.alone && s.primary && i.last.Right == hold.RightSole
-		s.armed = s.armed && s.primary && !i.lease.IsZero() && i.last.Right == hold.RightLeased
+		s.alone = s.alone && s.primary && i.last.Right == lease.RightSole
+		s.armed = s.armed && s.primary && !i.lease.IsZero() && i.last.Right == lease.RightLeased
 	}
 	return s
 }

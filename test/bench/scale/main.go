@@ -17,11 +17,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/internal/identity"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 func main() {
@@ -53,7 +53,7 @@ type bench struct {
 	raftProfile     string
 	without         string
 
-	fleet   *fleet.Fleet
+	fleet   *lab.Fleet
 	hosts   []HostSpec // the hosts of a pair are adjacent
 	workers workers
 	// idleCPU is the CPU time that idle nodes use per second.
@@ -104,8 +104,8 @@ func (b *bench) run(ctx context.Context, pairs int) error {
 	if err != nil {
 		return err
 	}
-	options := fleet.Options{Engine: "demo", Programs: b.programs, RaftProfile: b.raftProfile, Log: os.Stdout}
-	if b.fleet, err = fleet.Start(ctx, options); err != nil {
+	options := lab.Options{Engine: "demo", Programs: b.programs, RaftProfile: b.raftProfile, Log: os.Stdout}
+	if b.fleet, err = lab.Start(ctx, options); err != nil {
 		return err
 	}
 	defer b.fleet.Close()
@@ -191,7 +191,7 @@ func (b *bench) createPairs(ctx context.Context, pairs int) error {
 // createPair tries again while there is no leader yet.
 func (b *bench) createPair(ctx context.Context, admin witnessv1.AdminServiceClient, n int) error {
 	hosts, instance := b.hosts[n/b.instances*2:], instanceName(n%b.instances)
-	return poll.Until(ctx, b.timeout, func() error {
+	return testenv.Poll(ctx, b.timeout, func() error {
 		_, err := admin.CreatePair(ctx, &witnessv1.CreatePairRequest{
 			Name: fmt.Sprintf("pair%05d", n), Primary: hosts[0].Name, Members: []*witnessv1.Member{
 				{Host: hosts[0].Name, Instance: instance}, {Host: hosts[1].Name, Instance: instance},

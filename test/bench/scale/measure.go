@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // The agents' counters.
@@ -92,10 +92,10 @@ func readUsage[P interface{ Pid() int }](nodes []P) ([]usage, error) {
 	for _, n := range nodes {
 		u := usage{at: time.Now()}
 		var err error
-		if u.cpu, _, err = fleet.CPUTime(n.Pid()); err != nil {
+		if u.cpu, _, err = lab.CPUTime(n.Pid()); err != nil {
 			return nil, err
 		}
-		if _, u.memory, err = fleet.Memory(n.Pid()); err != nil {
+		if _, u.memory, err = lab.Memory(n.Pid()); err != nil {
 			return nil, err
 		}
 		all = append(all, u)

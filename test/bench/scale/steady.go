@@ -14,9 +14,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // measureIdle measures nodes that receive no requests.
@@ -140,7 +140,7 @@ func (b *bench) measureMonitored(ctx context.Context) error {
 	return errors.Join(b.measureLoad(ctx, "with Prometheus and a dashboard", 2*scrapeInterval), context.Cause(ctx))
 }
 
-func (b *bench) watchPairs(ctx context.Context, n *fleet.Node) error {
+func (b *bench) watchPairs(ctx context.Context, n *lab.Node) error {
 	conn, err := n.Connect()
 	if err != nil {
 		return err
@@ -153,7 +153,7 @@ func (b *bench) watchPairs(ctx context.Context, n *fleet.Node) error {
 	return fmt.Errorf("watch all pairs: %w", err)
 }
 
-func scrape(ctx context.Context, n *fleet.Node) error {
+func scrape(ctx context.Context, n *lab.Node) error {
 	for {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTP+"/metrics", nil)
 		if err != nil {

@@ -17,8 +17,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // hostsPerWorker keeps a worker process below the file descriptor limit.

@@ -8,16 +8,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/manual"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // workspace is a user's directory with a CA, the programs and a running node.
 type workspace struct {
 	dir, bin, api string
-	page          manual.Page
+	page          lab.ManualPage
 }
 
 // TestFirstCall runs the page's examples against a node whose certificate witnessctl has issued. The
@@ -73,12 +72,12 @@ func newWorkspace(t *testing.T) *workspace {
 	need.Program(t, "protoc")
 	need.Program(t, "grpc_python_plugin")
 	grpcurl := need.Program(t, "grpcurl")
-	page, err := manual.Read(pagePath)
+	page, err := lab.ReadManual(pagePath)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w := &workspace{dir: t.TempDir(), bin: t.TempDir(), page: page}
-	if err := fleet.Build(t.Context(), w.bin, "./cmd/witnessd", "./cmd/witnessctl"); err != nil {
+	if err := lab.Build(t.Context(), w.bin, "./cmd/witnessd", "./cmd/witnessctl"); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Symlink(grpcurl, filepath.Join(w.bin, "grpcurl")); err != nil {
@@ -88,7 +87,7 @@ func newWorkspace(t *testing.T) *workspace {
 }
 
 func (w *workspace) configureNode(t *testing.T) {
-	free, err := ports.Several(3)
+	free, err := testenv.FreeAddresses(3)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 func check(t *testing.T, err error) {
@@ -23,12 +23,12 @@ func check(t *testing.T, err error) {
 }
 
 // startLab starts a witness and three agents without a pair. db1 has the data.
-func startLab(t *testing.T) *fleet.Lab {
+func startLab(t *testing.T) *lab.Lab {
 	t.Helper()
 	need.E2E(t)
-	lab, err := fleet.StartLab(t.Context(), fleet.Spec{
-		Options: fleet.Options{Engine: "postgres", RaftProfile: "wide"}, Unmanaged: true,
-		Hosts: []fleet.HostSpec{{Name: "db1", Site: "north"}, {Name: "db2", Site: "north"}, {Name: "db3", Site: "north"}},
+	lab, err := lab.StartLab(t.Context(), lab.Spec{
+		Options: lab.Options{Engine: "postgres", RaftProfile: "wide"}, Unmanaged: true,
+		Hosts: []lab.HostSpec{{Name: "db1", Site: "north"}, {Name: "db2", Site: "north"}, {Name: "db3", Site: "north"}},
 	})
 	check(t, err)
 	t.Cleanup(func() { check(t, lab.Finish()) })

@@ -11,11 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clientconfig"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/program"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/view/clientconfig"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // The health check of docs/guides/cloud.md, with the shortest times that AWS's network load balancer allows.
@@ -31,7 +30,7 @@ const balancerPort = 5432
 // balancer stands for a cloud's network load balancer. It passes packets through, and keeps a connection with its
 // target even if that is gone. New ones go to a random healthy target, or to any if none is healthy.
 type balancer struct {
-	fleet.Machine
+	lab.Machine
 	targets []*target
 	// misconfigured makes all checks fail.
 	misconfigured atomic.Bool
@@ -43,7 +42,7 @@ type target struct {
 	contrary int // results in a row that contradict healthy
 }
 
-func (l *lab) startBalancer(ctx context.Context, p clientconfig.Pair) error {
+func (l *appLab) startBalancer(ctx context.Context, p clientconfig.Pair) error {
 	machine, err := l.NewMachine("balancer")
 	if err != nil {
 		return err
@@ -63,7 +62,7 @@ func (l *lab) startBalancer(ctx context.Context, p clientconfig.Pair) error {
 		}
 	}()
 	return errors.Join(b.writeRules(ctx), b.Do(func() error {
-		return program.Run(ctx, "sysctl", "-q", "net.ipv4.ip_forward=1", "net.ipv4.conf.all.send_redirects=0")
+		return lab.RunProgram(ctx, "sysctl", "-q", "net.ipv4.ip_forward=1", "net.ipv4.conf.all.send_redirects=0")
 	}))
 }
 
@@ -104,7 +103,7 @@ func (b *balancer) writeRules(ctx context.Context) error {
 		elements = append(elements, fmt.Sprintf("%d : %s . %d", i, t.Gate.Host, t.Gate.Port))
 	}
 	return b.Do(func() error {
-		return program.Run(ctx, "nft", fmt.Sprintf(`flush ruleset; add table ip balancer
+		return lab.RunProgram(ctx, "nft", fmt.Sprintf(`flush ruleset; add table ip balancer
 			add chain ip balancer pre { type nat hook prerouting priority -100; }
 			add chain ip balancer post { type nat hook postrouting priority 100; }
 			add rule ip balancer pre tcp dport %d dnat ip to numgen random mod %d map { %s }
@@ -114,9 +113,9 @@ func (b *balancer) writeRules(ctx context.Context) error {
 
 // awaitHealthy waits until that many targets are healthy.
 func (b *balancer) awaitHealthy(ctx context.Context, want int) error {
-	return poll.Until(ctx, stepTimeout, func() error {
+	return testenv.Poll(ctx, stepTimeout, func() error {
 		got := len(b.listHealthy())
-		return poll.Want(got == want, "the balancer has %d healthy targets, want %d", got, want)
+		return testenv.Want(got == want, "the balancer has %d healthy targets, want %d", got, want)
 	})
 }
 
@@ -126,7 +125,7 @@ type balanced struct {
 	balancer *balancer
 }
 
-func (m balanced) awaitReady(ctx context.Context) (*fleet.Host, error) {
+func (m balanced) awaitReady(ctx context.Context) (*lab.Host, error) {
 	want := len(m.balancer.targets)
 	if m.balancer.misconfigured.Load() {
 		want = 0

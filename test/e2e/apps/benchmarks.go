@@ -9,8 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/internal/program"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 var benchmarkNames = []string{"pgbench", "sysbench"}
@@ -31,7 +31,7 @@ type session struct {
 	output  string // complete once it is not running
 }
 
-func (l *lab) prepareBenchmarks(context.Context) error {
+func (l *appLab) prepareBenchmarks(context.Context) error {
 	for _, r := range l.routes {
 		for _, tool := range benchmarkNames {
 			if l.Spec.Engine == mariadb && (tool == "pgbench" || !r.hasOneAddress()) {
@@ -49,7 +49,7 @@ func (l *lab) prepareBenchmarks(context.Context) error {
 }
 
 // writeScript writes a benchmark's transaction, and returns the command that runs it.
-func (l *lab) writeScript(tool string, r route, number int64) ([]string, error) {
+func (l *appLab) writeScript(tool string, r route, number int64) ([]string, error) {
 	path, sql := l.path(fmt.Sprint(tool, number)), fmt.Sprintf(l.insert, "benchmarks", number, 0.2)
 	script := fmt.Sprintf(`function thread_init() c = sysbench.sql.driver():connect() end
 		function event() c:query("BEGIN") c:query(%q) c:query("COMMIT") end`, sql)
@@ -70,9 +70,9 @@ func (l *lab) writeScript(tool string, r route, number int64) ([]string, error) 
 }
 
 // start starts the session, which ends with ctx at the latest.
-func (s *session) start(ctx context.Context, machine program.Machine) error {
+func (s *session) start(ctx context.Context, machine lab.ProgramMachine) error {
 	var stdout, stderr strings.Builder
-	p, err := program.Start(ctx, machine, &stderr, s.command...)
+	p, err := lab.StartProgram(ctx, machine, &stderr, s.command...)
 	if err != nil {
 		return err
 	}

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/patroni"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/program"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // The events.
@@ -41,7 +39,7 @@ var events = []event{
 }
 
 // causeEvent causes the nth run of an event, and returns the host that it has left without power, if any.
-func (l *lab) causeEvent(ctx context.Context, name string, n int, primary *fleet.Host) (off *fleet.Host, err error) {
+func (l *appLab) causeEvent(ctx context.Context, name string, n int, primary *lab.Host) (off *lab.Host, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	mirror := partnerOf(l.Pair, primary)
@@ -57,14 +55,14 @@ func (l *lab) causeEvent(ctx context.Context, name string, n int, primary *fleet
 	case name == switchover, name == failOpen, n%2 == 0:
 		return nil, l.manager.switchOver(ctx, primary)
 	case n%6 == 1:
-		return nil, l.Command(ctx, "pair", "restart", fleet.PairName)
+		return nil, l.Command(ctx, "pair", "restart", lab.PairName)
 	case n%6 == 3:
 		return primary, primary.ShutDown(ctx)
 	}
 	return mirror, mirror.ShutDown(ctx)
 }
 
-func partnerOf(p *fleet.Pair, h *fleet.Host) *fleet.Host {
+func partnerOf(p *lab.Pair, h *lab.Host) *lab.Host {
 	if h == p.Hosts[0] {
 		return p.Hosts[1]
 	}
@@ -74,15 +72,15 @@ func partnerOf(p *fleet.Pair, h *fleet.Host) *fleet.Host {
 // manager is a failover manager.
 type manager interface {
 	// awaitReady waits until a failover is possible, and returns the primary.
-	awaitReady(ctx context.Context) (*fleet.Host, error)
-	switchOver(ctx context.Context, from *fleet.Host) error
-	powerOff(h *fleet.Host) error
-	powerOn(ctx context.Context, h *fleet.Host) error
+	awaitReady(ctx context.Context) (*lab.Host, error)
+	switchOver(ctx context.Context, from *lab.Host) error
+	powerOff(h *lab.Host) error
+	powerOn(ctx context.Context, h *lab.Host) error
 }
 
-type witness struct{ *fleet.Lab }
+type witness struct{ *lab.Lab }
 
-func (w witness) awaitReady(ctx context.Context) (*fleet.Host, error) {
+func (w witness) awaitReady(ctx context.Context) (*lab.Host, error) {
 	if _, err := w.WaitHealthy(ctx, stepTimeout); err != nil {
 		return nil, err
 	}
@@ -90,22 +88,22 @@ func (w witness) awaitReady(ctx context.Context) (*fleet.Host, error) {
 	return primary, err
 }
 
-func (w witness) switchOver(ctx context.Context, _ *fleet.Host) error {
-	return w.Command(ctx, "pair", "switchover", fleet.PairName)
+func (w witness) switchOver(ctx context.Context, _ *lab.Host) error {
+	return w.Command(ctx, "pair", "switchover", lab.PairName)
 }
 
-func (witness) powerOff(h *fleet.Host) error {
+func (witness) powerOff(h *lab.Host) error {
 	h.Kill()
 	return nil
 }
 
-func (witness) powerOn(_ context.Context, h *fleet.Host) error { return h.Start() }
+func (witness) powerOn(_ context.Context, h *lab.Host) error { return h.Start() }
 
-type patroniManager struct{ patroni.Cluster }
+type patroniManager struct{ lab.Patroni }
 
 // awaitReady also asks the leader's server, because Patroni's own view lags behind.
-func (p patroniManager) awaitReady(ctx context.Context) (leader *fleet.Host, err error) {
-	err = poll.Until(ctx, stepTimeout, func() (err error) {
+func (p patroniManager) awaitReady(ctx context.Context) (leader *lab.Host, err error) {
+	err = testenv.Poll(ctx, stepTimeout, func() (err error) {
 		if leader, err = p.AwaitReady(ctx); err != nil {
 			return err
 		}
@@ -114,15 +112,15 @@ func (p patroniManager) awaitReady(ctx context.Context) (leader *fleet.Host, err
 	return leader, err
 }
 
-func (p patroniManager) switchOver(ctx context.Context, from *fleet.Host) error {
+func (p patroniManager) switchOver(ctx context.Context, from *lab.Host) error {
 	return p.Lab.Outside().Do(func() error {
-		return program.Run(ctx, "env", "-i", "patronictl", "-c", p.ConfigPath(from), "switchover", "--force",
+		return lab.RunProgram(ctx, "env", "-i", "patronictl", "-c", p.ConfigPath(from), "switchover", "--force",
 			"--leader", from.Name, "--candidate", partnerOf(p.Lab.Pair, from).Name)
 	})
 }
 
-func (patroniManager) powerOff(h *fleet.Host) error { return h.Machine().PowerOff() }
+func (patroniManager) powerOff(h *lab.Host) error { return h.Machine().PowerOff() }
 
-func (p patroniManager) powerOn(ctx context.Context, h *fleet.Host) error {
+func (p patroniManager) powerOn(ctx context.Context, h *lab.Host) error {
 	return errors.Join(h.Machine().PowerOn(), p.StartMember(ctx, h))
 }

@@ -11,10 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/patroni"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 // The systems under test.
@@ -39,9 +38,9 @@ var dialects = map[string]dialect{
 	mariadb:  {"app", "app", "", "INSERT INTO %s VALUES (%d + 0 * SLEEP(%.3f))"},
 }
 
-// lab is a pair of servers with all routes and applications.
-type lab struct {
-	*fleet.Lab
+// appLab is a pair of servers with all routes and applications.
+type appLab struct {
+	*lab.Lab
 	options
 	dialect
 	manager manager
@@ -57,8 +56,8 @@ type lab struct {
 }
 
 // startLab returns a lab whose programs run until ctx ends.
-func startLab(ctx context.Context, o options, system, profile string) (*lab, error) {
-	spec := fleet.Spec{Options: fleet.Options{Engine: system, Namespaces: true, Programs: o.programs}}
+func startLab(ctx context.Context, o options, system, profile string) (*appLab, error) {
+	spec := lab.Spec{Options: lab.Options{Engine: system, Namespaces: true, Programs: o.programs}}
 	switch system {
 	case underPatroni:
 		spec.Engine, spec.Unmanaged = postgres, true
@@ -71,14 +70,14 @@ func startLab(ctx context.Context, o options, system, profile string) (*lab, err
 		spec.Policy = []string{"--profile", profile}
 	}
 	spec.Setup.Settings = map[string]string{"max_connections": "200"}
-	f, err := fleet.StartLab(ctx, spec)
+	f, err := lab.StartLab(ctx, spec)
 	if err != nil {
 		return nil, err
 	}
-	l := &lab{Lab: f, options: o, dialect: dialects[spec.Engine], manager: witness{f}, profile: profile}
+	l := &appLab{Lab: f, options: o, dialect: dialects[spec.Engine], manager: witness{f}, profile: profile}
 	steps := []func(context.Context) error{l.createTables, l.startRoutes, l.startPools, l.prepareBenchmarks}
 	if system == underPatroni {
-		m := patroniManager{patroni.Cluster{Lab: f}}
+		m := patroniManager{lab.Patroni{Lab: f}}
 		l.manager, err = m, m.Start(ctx, m.StartMember)
 	}
 	for ; err == nil && len(steps) > 0; steps = steps[1:] {
@@ -90,15 +89,15 @@ func startLab(ctx context.Context, o options, system, profile string) (*lab, err
 	return l, nil
 }
 
-func (l *lab) path(name string) string { return filepath.Join(l.Dir(), name) }
+func (l *appLab) path(name string) string { return filepath.Join(l.Dir(), name) }
 
 // withLogin returns a command line with the account in its environment. The clients of MariaDB read it there too.
-func (l *lab) withLogin(command ...string) []string {
+func (l *appLab) withLogin(command ...string) []string {
 	return append([]string{"env", "PGUSER=" + l.user, "PGPASSWORD=" + l.password}, command...)
 }
 
 // createTables creates the tables without keys, so that a transaction that was applied twice shows.
-func (l *lab) createTables(ctx context.Context) error {
+func (l *appLab) createTables(ctx context.Context) error {
 	sql := "CREATE TABLE requests (n bigint); CREATE TABLE benchmarks (n bigint)"
 	if l.Spec.Engine == postgres {
 		sql += fmt.Sprintf("; CREATE USER %s; GRANT ALL ON requests, benchmarks TO %[1]s", l.user)
@@ -108,9 +107,9 @@ func (l *lab) createTables(ctx context.Context) error {
 }
 
 // countRows returns how often a table holds each value.
-func countRows(ctx context.Context, h *fleet.Host, table string) (map[int64]int, error) {
+func countRows(ctx context.Context, h *lab.Host, table string) (map[int64]int, error) {
 	counts := map[int64]int{}
-	return counts, poll.Until(ctx, stepTimeout, func() error {
+	return counts, testenv.Poll(ctx, stepTimeout, func() error {
 		rows, err := h.Query(ctx, "SELECT n, count(*) FROM "+table+" GROUP BY n")
 		for _, r := range rows {
 			n, _ := strconv.ParseInt(r[0], 10, 64) // both columns are integers
@@ -121,7 +120,7 @@ func countRows(ctx context.Context, h *fleet.Host, table string) (map[int64]int,
 }
 
 // readLogs returns the last lines of every log.
-func (l *lab) readLogs(lines int) string {
+func (l *appLab) readLogs(lines int) string {
 	var b strings.Builder
 	paths, _ := filepath.Glob(l.path("*.log")) // the pattern is valid
 	for _, path := range paths {

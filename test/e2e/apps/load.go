@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 const (
@@ -41,7 +41,7 @@ type load struct {
 }
 
 // startLoad returns once every application on the chosen routes commits.
-func (l *lab) startLoad(ctx context.Context, primary *fleet.Host, chosen func(route) bool) (d *load, err error) {
+func (l *appLab) startLoad(ctx context.Context, primary *lab.Host, chosen func(route) bool) (d *load, err error) {
 	d = &load{}
 	ctx, d.cancel = context.WithCancel(ctx)
 	d.brief.Store(true)
@@ -60,7 +60,7 @@ func (l *lab) startLoad(ctx context.Context, primary *fleet.Host, chosen func(ro
 	}
 	if err = d.awaitWorkers(ctx, stepTimeout); err == nil {
 		d.brief.Store(false)
-		err = poll.Until(ctx, recoveryTimeout, func() error { return d.startSessions(ctx, l.Outside(), primary) })
+		err = testenv.Poll(ctx, recoveryTimeout, func() error { return d.startSessions(ctx, l.Outside(), primary) })
 	}
 	if err != nil {
 		d.cancel()
@@ -70,7 +70,7 @@ func (l *lab) startLoad(ctx context.Context, primary *fleet.Host, chosen func(ro
 }
 
 // startSessions starts the benchmarks that do not run. On a busy machine, a login may time out.
-func (d *load) startSessions(ctx context.Context, machine fleet.Machine, primary *fleet.Host) (err error) {
+func (d *load) startSessions(ctx context.Context, machine lab.Machine, primary *lab.Host) (err error) {
 	for _, s := range d.sessions {
 		if !s.running.Load() {
 			err = errors.Join(err, s.start(ctx, machine))
@@ -85,7 +85,7 @@ func (d *load) startSessions(ctx context.Context, machine fleet.Machine, primary
 	return err
 }
 
-func (l *lab) runWorker(ctx context.Context, d *load, w *worker) {
+func (l *appLab) runWorker(ctx context.Context, d *load, w *worker) {
 	for delay := rand.N(requestInterval); clock.Sleep(ctx, delay) == nil && !d.stopping.Load(); delay = requestInterval {
 		var length time.Duration
 		if w.slow && !d.brief.Load() {
@@ -101,7 +101,7 @@ func (l *lab) runWorker(ctx context.Context, d *load, w *worker) {
 // awaitWorkers waits until every worker's latest request was sent after this call, and has committed.
 func (d *load) awaitWorkers(ctx context.Context, timeout time.Duration) error {
 	since := time.Now()
-	return poll.Until(ctx, timeout, func() (err error) {
+	return testenv.Poll(ctx, timeout, func() (err error) {
 		for _, w := range d.workers {
 			if op := w.last.Load(); op == nil || op.Start.Before(since) {
 				err = errors.Join(err, fmt.Errorf("%s hangs", w.name))
@@ -114,12 +114,12 @@ func (d *load) awaitWorkers(ctx context.Context, timeout time.Duration) error {
 }
 
 // awaitSessions waits until every benchmark has committed again or exited.
-func (d *load) awaitSessions(ctx context.Context, primary *fleet.Host, timeout time.Duration) error {
+func (d *load) awaitSessions(ctx context.Context, primary *lab.Host, timeout time.Duration) error {
 	before, err := countRows(ctx, primary, "benchmarks")
 	if err != nil {
 		return err
 	}
-	return poll.Until(ctx, timeout, func() error {
+	return testenv.Poll(ctx, timeout, func() error {
 		after, err := countRows(ctx, primary, "benchmarks")
 		for _, s := range d.sessions {
 			if s.running.Load() && after[s.number] == before[s.number] {

@@ -12,7 +12,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 type options struct {

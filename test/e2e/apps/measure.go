@@ -12,11 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/report"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
+	"github.com/witnessd/witnessd/test/testenv"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 const (
@@ -56,7 +56,7 @@ func (r row) maxFailures(route string, pause time.Duration) int {
 
 // measureEvent makes the nth run of a row. The record's figures are the pauses, and its counts the failed requests,
 // both by clientName.
-func (l *lab) measureEvent(ctx context.Context, r row, n int) (report.Record, error) {
+func (l *appLab) measureEvent(ctx context.Context, r row, n int) (report.Record, error) {
 	record := report.Record{
 		Name: r.String(), At: time.Now(), Slack: l.slack, Figures: map[string]time.Duration{}, Counts: map[string]int{},
 	}
@@ -98,7 +98,7 @@ func (l *lab) measureEvent(ctx context.Context, r row, n int) (report.Record, er
 }
 
 // prepareEvent returns the primary once the pair is ready.
-func (l *lab) prepareEvent(ctx context.Context, r row) (*fleet.Host, error) {
+func (l *appLab) prepareEvent(ctx context.Context, r row) (*lab.Host, error) {
 	if l.balancer == nil {
 		return l.manager.awaitReady(ctx)
 	}
@@ -113,9 +113,9 @@ func (l *lab) prepareEvent(ctx context.Context, r row) (*fleet.Host, error) {
 }
 
 // runEvent returns when the event began and, once the pair is whole again, its primary.
-func (l *lab) runEvent(
+func (l *appLab) runEvent(
 	ctx context.Context, r row, n int, d *load, h *check.History,
-) (began time.Time, primary *fleet.Host, err error) {
+) (began time.Time, primary *lab.Host, err error) {
 	former, err := l.manager.awaitReady(ctx)
 	if err != nil {
 		return began, nil, err
@@ -148,7 +148,7 @@ func (l *lab) runEvent(
 		l.stuck = true
 		h.Add(check.Progress, "%v", stuck)
 	}
-	return began, primary, poll.Want(r.name != switchover || primary != former, "%s is still the primary", former.Name)
+	return began, primary, testenv.Want(r.name != switchover || primary != former, "%s is still the primary", former.Name)
 }
 
 // recordFigures records each client's failed requests and each pool's pause, from the beginning of the event.
@@ -205,7 +205,7 @@ func (o options) checkLimits(r row, record report.Record, d *load, began time.Ti
 }
 
 // completeHistory adds the requests, the primary's rows and any crashes.
-func (l *lab) completeHistory(ctx context.Context, primary *fleet.Host, d *load, h *check.History) error {
+func (l *appLab) completeHistory(ctx context.Context, primary *lab.Host, d *load, h *check.History) error {
 	for _, w := range d.workers {
 		h.Ops = append(h.Ops, w.ops...)
 	}

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/report"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/report"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 // One request fails after some seconds, and the next commits a second later.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/witnessd/witnessd/internal/clientconfig"
-	"github.com/witnessd/witnessd/test/internal/program"
+	"github.com/witnessd/witnessd/internal/view/clientconfig"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // nodeModules is filled by deploy/ci/unpack-node-postgres.
@@ -25,7 +25,7 @@ var libraries = []struct{ name, driver string }{
 // application is a program from testdata with one pool for each route. For every line "ID POOL SQL" it runs one
 // transaction, concurrently and without a retry, and prints the ID with "ok" or an error.
 type application struct {
-	*program.Process
+	*lab.Program
 	waiting sync.Map // chan string, by ID
 }
 
@@ -40,7 +40,7 @@ type pool struct {
 // clientName identifies an application on a route, in histories and records.
 func clientName(application, route string) string { return application + " via " + route }
 
-func (l *lab) startPools(ctx context.Context) error {
+func (l *appLab) startPools(ctx context.Context) error {
 	for _, library := range libraries {
 		if !slices.Contains(clientconfig.Drivers(l.Spec.Engine), library.driver) {
 			continue
@@ -62,7 +62,7 @@ func (l *lab) startPools(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if a.Process, err = program.Start(ctx, l.Outside(), os.Stderr, l.withLogin(command...)...); err != nil {
+		if a.Program, err = lab.StartProgram(ctx, l.Outside(), os.Stderr, l.withLogin(command...)...); err != nil {
 			return err
 		}
 		go a.deliverResults()
@@ -70,10 +70,10 @@ func (l *lab) startPools(ctx context.Context) error {
 	return nil
 }
 
-func (l *lab) buildCommand(ctx context.Context, driver string, settings []string) ([]string, error) {
+func (l *appLab) buildCommand(ctx context.Context, driver string, settings []string) ([]string, error) {
 	switch driver {
 	case "jdbc":
-		java := program.Java(testdata, "HikariCP.jar", "slf4j-api.jar", "slf4j-nop.jar", "postgresql.jar",
+		java := lab.Java(testdata, "HikariCP.jar", "slf4j-api.jar", "slf4j-nop.jar", "postgresql.jar",
 			"mariadb-java-client.jar")
 		return slices.Concat(java, []string{testdata + "Pools.java"}, settings), nil
 	case "sqlalchemy":
@@ -83,7 +83,7 @@ func (l *lab) buildCommand(ctx context.Context, driver string, settings []string
 	}
 	// The settings of pgx are source code.
 	build := []string{"go", "build", "-ldflags=-s", "-o", l.path("pgx"), l.path("pools.go")}
-	err := program.Run(ctx, "cp", testdata+"pools.go", l.Dir())
+	err := lab.RunProgram(ctx, "cp", testdata+"pools.go", l.Dir())
 	for i, code := range settings {
 		name := fmt.Sprint("connect", i)
 		source := fmt.Appendf(nil, "package main\n%s\nfunc init() { addPool(\"%d\", %s) }\n",
@@ -91,7 +91,7 @@ func (l *lab) buildCommand(ctx context.Context, driver string, settings []string
 		build = append(build, l.path(name+".go"))
 		err = errors.Join(err, os.WriteFile(l.path(name+".go"), source, 0o600))
 	}
-	return []string{l.path("pgx")}, errors.Join(err, program.Run(ctx, build...))
+	return []string{l.path("pgx")}, errors.Join(err, lab.RunProgram(ctx, build...))
 }
 
 func (a *application) deliverResults() {

@@ -10,10 +10,9 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/deploy"
-	"github.com/witnessd/witnessd/internal/clientconfig"
-	"github.com/witnessd/witnessd/internal/timing"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/program"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
+	"github.com/witnessd/witnessd/internal/view/clientconfig"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // The routes, by their names in the tables.
@@ -67,7 +66,7 @@ func parseAddress(text string) clientconfig.Address {
 	return clientconfig.Address{Host: a.Addr().String(), Port: int(a.Port())}
 }
 
-func (l *lab) startRoutes(ctx context.Context) error {
+func (l *appLab) startRoutes(ctx context.Context) error {
 	profile := findProfile(l.profile)
 	p := clientconfig.Pair{
 		Engine: l.Spec.Engine, Database: l.database, Lease: profile.Lease, MirrorTimeout: profile.MirrorTimeout,
@@ -84,7 +83,7 @@ func (l *lab) startRoutes(ctx context.Context) error {
 	if err := l.startHAProxy(ctx, p); err != nil || l.Spec.Unmanaged {
 		return err
 	}
-	p.VIP = clientconfig.Address{Host: fleet.VirtualAddress, Port: p.Hosts[0].Database.Port}
+	p.VIP = clientconfig.Address{Host: lab.VirtualAddress, Port: p.Hosts[0].Database.Port}
 	l.routes = append(l.routes, route{viaVIP, p, clientconfig.ViaVIP, p.VIP},
 		route{viaGates, p, clientconfig.ViaGates, p.Hosts[0].Gate})
 	if p.Engine != postgres {
@@ -99,7 +98,7 @@ func findProfile(name string) timing.Profile {
 	return all[slices.IndexFunc(all, func(p timing.Profile) bool { return p.Name == name })]
 }
 
-func (l *lab) startHAProxy(ctx context.Context, p clientconfig.Pair) error {
+func (l *appLab) startHAProxy(ctx context.Context, p clientconfig.Pair) error {
 	config, errConfig := l.formatHAProxy(p)
 	machine, err := l.NewMachine("haproxy")
 	if err := errors.Join(err, errConfig, os.WriteFile(l.path("haproxy.cfg"), []byte(config), 0o644)); err != nil {
@@ -107,10 +106,10 @@ func (l *lab) startHAProxy(ctx context.Context, p clientconfig.Pair) error {
 	}
 	p.VIP = clientconfig.Address{Host: machine.Address().String(), Port: 5000} // to a driver, they are alike
 	l.routes = append(l.routes, route{viaHAProxy, p, clientconfig.ViaVIP, p.VIP})
-	return program.StartService(ctx, machine, l.path("haproxy.log"), "haproxy", "-f", l.path("haproxy.cfg"))
+	return lab.StartService(ctx, machine, l.path("haproxy.log"), "haproxy", "-f", l.path("haproxy.cfg"))
 }
 
-func (l *lab) formatHAProxy(p clientconfig.Pair) (string, error) {
+func (l *appLab) formatHAProxy(p clientconfig.Pair) (string, error) {
 	if l.Spec.Unmanaged {
 		text, err := os.ReadFile(testdata + "patroni-haproxy.cfg")
 		return os.Expand(string(text), func(host string) string { return l.Host(host).Database }), err
@@ -119,7 +118,7 @@ func (l *lab) formatHAProxy(p clientconfig.Pair) (string, error) {
 }
 
 // startPoolers starts one PgBouncer in front of the VIP and one in front of the gates, and tells the agents.
-func (l *lab) startPoolers(ctx context.Context, p clientconfig.Pair) error {
+func (l *appLab) startPoolers(ctx context.Context, p clientconfig.Pair) error {
 	paths := strings.NewReplacer("/etc/pgbouncer", l.Dir(), "/etc/witnessd", l.Dir(),
 		"[pgbouncer]\n", "[pgbouncer]\nunix_socket_dir =\n") // the machines share /tmp
 	users := fmt.Appendf(nil, "%q %q\n\"witness\" %[2]q\n", l.user, l.password)
@@ -141,7 +140,7 @@ func (l *lab) startPoolers(ctx context.Context, p clientconfig.Pair) error {
 		config, err := clientconfig.PgBouncer(r.pair, r.via)
 		path := l.path(name + ".ini")
 		if err := errors.Join(err, os.WriteFile(path, []byte(paths.Replace(config)), 0o644),
-			program.StartService(ctx, machine, l.path(name+".log"), "pgbouncer", "-u", "nobody", path)); err != nil {
+			lab.StartService(ctx, machine, l.path(name+".log"), "pgbouncer", "-u", "nobody", path)); err != nil {
 			return err
 		}
 	}

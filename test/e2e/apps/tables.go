@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 func libraryNames() (names []string) {

@@ -13,22 +13,22 @@ import (
 
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 const (
-	pairName = fleet.PairName
+	pairName = lab.PairName
 	// stepTimeout only ends a run that hangs.
 	stepTimeout = 3 * time.Minute
 )
 
 // upgrade is a running system whose programs are replaced one process at a time.
 type upgrade struct {
-	*fleet.Lab
+	*lab.Lab
 	old, next release
-	clients   *fleet.Clients
-	scraper   fleet.Machine
+	clients   *lab.Clients
+	scraper   lab.Machine
 
 	// What the old release showed before the upgrade.
 	metrics features
@@ -77,8 +77,8 @@ func (u *upgrade) steps() []step {
 // the checker must pass the history.
 func checkUpgrade(ctx context.Context, old, next release) (err error) {
 	u := &upgrade{old: old, next: next}
-	spec := fleet.Spec{Options: fleet.Options{Engine: "postgres", Namespaces: true, Programs: old.bin}}
-	if u.Lab, err = fleet.StartLab(ctx, spec); err != nil {
+	spec := lab.Spec{Options: lab.Options{Engine: "postgres", Namespaces: true, Programs: old.bin}}
+	if u.Lab, err = lab.StartLab(ctx, spec); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, u.Finish()) }()
@@ -108,24 +108,24 @@ func checkUpgrade(ctx context.Context, old, next release) (err error) {
 // waitHealthy waits until the pair is armed and its primary has acknowledged a new commit.
 func (u *upgrade) waitHealthy(ctx context.Context) error {
 	start := time.Now()
-	return poll.Until(ctx, stepTimeout, func() error {
+	return testenv.Poll(ctx, stepTimeout, func() error {
 		pair, err := u.Get(ctx, pairName)
 		if err != nil {
 			return err
 		}
 		_, ok := u.clients.FirstOn(pair.GetPrimary(), start)
-		return cmp.Or(fleet.CheckHealth(pair), poll.Want(ok, "%s accepts no writes", pair.GetPrimary()))
+		return cmp.Or(lab.CheckHealth(pair), testenv.Want(ok, "%s accepts no writes", pair.GetPrimary()))
 	})
 }
 
 // restartNode restarts a node with a release, and waits until it has caught up.
-func (u *upgrade) restartNode(ctx context.Context, n *fleet.Node, r release) error {
+func (u *upgrade) restartNode(ctx context.Context, n *lab.Node, r release) error {
 	n.Stop()
 	u.SetPrograms(n.ID, r.bin)
 	if err := n.Start(); err != nil {
 		return err
 	}
-	return poll.Until(ctx, stepTimeout, func() error {
+	return testenv.Poll(ctx, stepTimeout, func() error {
 		if running, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", n.Pid())); err != nil || running != r.path(witnessd) {
 			return errors.Join(fmt.Errorf("the node runs %q, not %s", running, r.path(witnessd)), err)
 		}
@@ -148,7 +148,7 @@ func (u *upgrade) upgradeMirror(ctx context.Context) error {
 	u.SetPrograms(mirror.Name, u.next.bin)
 	mirror.RestartAgent()
 	exited := time.Now()
-	return poll.Until(ctx, stepTimeout, func() error {
+	return testenv.Poll(ctx, stepTimeout, func() error {
 		sinceExit := time.Since(exited)
 		after, err := u.Get(ctx, pairName)
 		isFromNewAgent := func(h *witnessv1.HostState) bool {

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/proto/identity"
-	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
+	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/test/e2e/corosync/host"
 )
 
 const (
@@ -67,7 +67,7 @@ quorum {
 `
 
 // writeCorosyncConfig writes corosync.conf. Any host but c2 is node 1.
-func (l *lab) writeCorosyncConfig(h *host.Host) {
+func (l *clusterLab) writeCorosyncConfig(h *host.Host) {
 	first := h
 	if h == l.c2 {
 		first = l.c1
@@ -76,7 +76,7 @@ func (l *lab) writeCorosyncConfig(h *host.Host) {
 		fmt.Sprintf(corosyncTemplate, clusterName, first.Address(), l.c2.Address(), l.formatDevice()))
 }
 
-func (l *lab) formatDevice() string {
+func (l *clusterLab) formatDevice() string {
 	if !l.hasDevice() {
 		return "  two_node: 1\n"
 	}
@@ -102,7 +102,7 @@ func (l *lab) formatDevice() string {
 `, server, port, cmp.Or(l.setup.tieBreaker, "lowest"))
 }
 
-func (l *lab) writeAgentConfig(h *host.Host) {
+func (l *clusterLab) writeAgentConfig(h *host.Host) {
 	tls, err := l.fleet.TLS(identity.Host, h.Name)
 	l.check(err)
 	l.writeFile(h, host.AgentConfig, tls+fmt.Sprintf(`host: %s

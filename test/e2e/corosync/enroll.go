@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
+	"github.com/witnessd/witnessd/test/e2e/corosync/host"
 )
 
-func (l *lab) enrollInTurn() {
+func (l *clusterLab) enrollInTurn() {
 	before := l.readCorosyncConfig(l.c1)
 	l.expectBothQuorate(func() {
 		token := l.createToken(l.c1)
@@ -38,7 +38,7 @@ func (l *lab) enrollInTurn() {
 	l.expectQuorumStatus(`Expected votes: +2\n(.*\n)*Quorum: +1 *\nFlags: +2Node Quorate WaitForAll`)
 }
 
-func (l *lab) enrollTogether() {
+func (l *clusterLab) enrollTogether() {
 	before, first, second := l.readCorosyncConfig(l.c1), l.createToken(l.c1), l.createToken(l.c2)
 	runOnBoth := func(args ...string) {
 		done := make(chan error)
@@ -57,7 +57,7 @@ func (l *lab) enrollTogether() {
 	})
 }
 
-func (l *lab) enrollFromQnetd() {
+func (l *clusterLab) enrollFromQnetd() {
 	before := l.readCorosyncConfig(l.c1)
 	l.expectBothQuorate(func() {
 		l.check(l.runAgent(l.c1, l.createToken(l.c1), "enroll"))
@@ -81,7 +81,7 @@ func (l *lab) enrollFromQnetd() {
 	l.expectCorosyncConfig(before)
 }
 
-func (l *lab) refuseLMS() {
+func (l *clusterLab) refuseLMS() {
 	before, token := l.readCorosyncConfig(l.c1), l.createToken(l.c1)
 	lms := strings.Replace(before, "ffsplit", "lms", 1)
 	l.writeFile(l.c1, corosyncConfig, lms)
@@ -94,44 +94,44 @@ func (l *lab) refuseLMS() {
 }
 
 // createToken returns the last word of the output, which also has notes.
-func (l *lab) createToken(h *host.Host) string {
+func (l *clusterLab) createToken(h *host.Host) string {
 	words := strings.Fields(l.ctl("token", "create", "--host", h.Name, "--cluster", clusterName))
 	return words[len(words)-1]
 }
 
 // runAgent runs a command of witness-agent. Unlike the other steps, it may be called concurrently.
-func (l *lab) runAgent(h *host.Host, input string, args ...string) error {
+func (l *clusterLab) runAgent(h *host.Host, input string, args ...string) error {
 	ctx, cancel := context.WithTimeout(l.ctx, stepTimeout)
 	defer cancel()
 	_, err := h.Run(ctx, input, append([]string{"witness-agent"}, args...)...)
 	return err
 }
 
-func (l *lab) expectRefusal(err error, reason string) {
+func (l *clusterLab) expectRefusal(err error, reason string) {
 	if err == nil || !strings.Contains(err.Error(), reason) {
 		l.fatalf("got %v, want a refusal with %q", err, reason)
 	}
 }
 
-func (l *lab) rejoinNodes() {
+func (l *clusterLab) rejoinNodes() {
 	l.repairNetwork()
 	l.awaitWhole()
 	l.awaitCluster("a ready cluster", (*witnessv1.Cluster).GetReady)
 }
 
-func (l *lab) expectBothQuorate(steps func()) {
+func (l *clusterLab) expectBothQuorate(steps func()) {
 	l.expectQuorum(l.c1, func() { l.expectQuorum(l.c2, steps) })
 }
 
 const threeVotes = `Total votes: +3\nQuorum: +2 *\nFlags: +Quorate Qdevice`
 
 // expectEnrolled fails unless corosync has a live quorum device on both nodes, which the witness then serves.
-func (l *lab) expectEnrolled() {
+func (l *clusterLab) expectEnrolled() {
 	l.expectQuorumStatus(`Quorum: +2 *\nFlags: +Quorate Qdevice(.*\n)+.* A,N?V,.*local`)
 	l.awaitCluster("a ready cluster", (*witnessv1.Cluster).GetReady)
 }
 
-func (l *lab) expectQuorumStatus(pattern string) {
+func (l *clusterLab) expectQuorumStatus(pattern string) {
 	for _, h := range l.hosts {
 		if !l.matchQuorumStatus(h, pattern) {
 			l.fatalf("the status of %s does not match %q:\n%s", h.Name, pattern, l.run(h, "corosync-quorumtool", "-s"))
@@ -139,17 +139,17 @@ func (l *lab) expectQuorumStatus(pattern string) {
 	}
 }
 
-func (l *lab) matchQuorumStatus(h *host.Host, pattern string) bool {
+func (l *clusterLab) matchQuorumStatus(h *host.Host, pattern string) bool {
 	return regexp.MustCompile(pattern).MatchString(l.run(h, "corosync-quorumtool", "-s"))
 }
 
-func (l *lab) readCorosyncConfig(h *host.Host) string {
+func (l *clusterLab) readCorosyncConfig(h *host.Host) string {
 	raw, err := os.ReadFile(h.Path(corosyncConfig))
 	l.check(err)
 	return string(raw)
 }
 
-func (l *lab) expectCorosyncConfig(want string) {
+func (l *clusterLab) expectCorosyncConfig(want string) {
 	for _, h := range l.hosts {
 		if got := l.readCorosyncConfig(h); got != want {
 			l.fatalf("corosync.conf on %s is\n%s\nwant\n%s", h.Name, got, want)

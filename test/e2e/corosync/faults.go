@@ -11,12 +11,12 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/e2e/corosync/host"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // powerOn boots a cluster node and starts its units, unless it is on. Cuts stay in place.
-func (l *lab) powerOn(h *host.Host) {
+func (l *clusterLab) powerOn(h *host.Host) {
 	if h.IsOn() {
 		return
 	}
@@ -31,7 +31,7 @@ func (l *lab) powerOn(h *host.Host) {
 }
 
 // startUnits starts the units that the lab has configured, except for Pacemaker.
-func (l *lab) startUnits(h *host.Host) {
+func (l *clusterLab) startUnits(h *host.Host) {
 	units := []string{host.Corosync}
 	if l.hasAgents() {
 		units = append(units, host.Agent)
@@ -42,37 +42,37 @@ func (l *lab) startUnits(h *host.Host) {
 	l.systemctl(h, append([]string{"start"}, units...)...)
 }
 
-func (l *lab) powerOff(h *host.Host) {
+func (l *clusterLab) powerOff(h *host.Host) {
 	l.check(h.PowerOff())
 }
 
 // pauseHost freezes the cluster software and the agent. The host's clock runs on.
-func (l *lab) pauseHost(h *host.Host) {
+func (l *clusterLab) pauseHost(h *host.Host) {
 	l.systemctl(h, "kill", "--signal=SIGSTOP", host.Qdevice, host.Corosync, host.Agent)
 }
 
-func (l *lab) thawHost(h *host.Host) {
+func (l *clusterLab) thawHost(h *host.Host) {
 	l.systemctl(h, "kill", "--signal=SIGCONT", host.Corosync, host.Qdevice, host.Agent)
 }
 
-func (l *lab) cutToward(from, to fleet.Machine) {
-	l.cuts[[2]fleet.Machine{from, to}] = true
+func (l *clusterLab) cutToward(from, to lab.Machine) {
+	l.cuts[[2]lab.Machine{from, to}] = true
 	l.check(from.CutToward(to))
 }
 
-func (l *lab) cutBetween(a, b fleet.Machine) {
+func (l *clusterLab) cutBetween(a, b lab.Machine) {
 	l.cutToward(a, b)
 	l.cutToward(b, a)
 }
 
-func (l *lab) splitCluster() {
+func (l *clusterLab) splitCluster() {
 	l.cutBetween(l.c1.Machine, l.c2.Machine)
 }
 
 // listServers returns the machines of the witness, or that of qnetd.
-func (l *lab) listServers() (servers []fleet.Machine) {
+func (l *clusterLab) listServers() (servers []lab.Machine) {
 	if l.mode == stock {
-		return []fleet.Machine{l.qnetd.Machine}
+		return []lab.Machine{l.qnetd.Machine}
 	}
 	for _, n := range l.nodes {
 		servers = append(servers, n.Machine())
@@ -80,26 +80,26 @@ func (l *lab) listServers() (servers []fleet.Machine) {
 	return servers
 }
 
-func (l *lab) cutFromWitness(h *host.Host) {
+func (l *clusterLab) cutFromWitness(h *host.Host) {
 	for _, server := range l.listServers() {
 		l.cutBetween(h.Machine, server)
 	}
 }
 
 // dropAnswers lets a host's reports through, but not the answers.
-func (l *lab) dropAnswers(h *host.Host) {
+func (l *clusterLab) dropAnswers(h *host.Host) {
 	for _, server := range l.listServers() {
 		l.cutToward(server, h.Machine)
 	}
 }
 
-func (l *lab) isolateMachine(m fleet.Machine) {
+func (l *clusterLab) isolateMachine(m lab.Machine) {
 	l.isolated[m] = true
 	l.check(m.CutAll())
 }
 
 // killWitness kills all witness nodes, or qnetd.
-func (l *lab) killWitness() {
+func (l *clusterLab) killWitness() {
 	if l.mode == stock {
 		l.systemctl(l.qnetd, "kill", "--signal=SIGKILL", host.Qnetd)
 		return
@@ -110,7 +110,7 @@ func (l *lab) killWitness() {
 }
 
 // repairWitness thaws, reconnects and starts all witness nodes, and qnetd.
-func (l *lab) repairWitness() {
+func (l *clusterLab) repairWitness() {
 	if l.mode == stock {
 		l.systemctl(l.qnetd, "start", host.Qnetd)
 	}
@@ -123,14 +123,14 @@ func (l *lab) repairWitness() {
 	}
 }
 
-func (l *lab) reconnectMachine(m fleet.Machine) {
+func (l *clusterLab) reconnectMachine(m lab.Machine) {
 	if l.isolated[m] {
 		delete(l.isolated, m)
 		l.check(m.RestoreAll())
 	}
 }
 
-func (l *lab) repairNetwork() {
+func (l *clusterLab) repairNetwork() {
 	for cut := range l.cuts {
 		l.check(cut[0].RestoreToward(cut[1]))
 	}
@@ -140,14 +140,14 @@ func (l *lab) repairNetwork() {
 	}
 }
 
-func (l *lab) repairHost(h *host.Host) {
+func (l *clusterLab) repairHost(h *host.Host) {
 	l.powerOn(h)
 	l.thawHost(h)
 	l.startUnits(h)
 }
 
 // strandWithNode cuts a host and a witness node off from the other witness nodes.
-func (l *lab) strandWithNode(args []string) {
+func (l *clusterLab) strandWithNode(args []string) {
 	for _, n := range l.nodes {
 		if n != l.namedNodes[args[1]] {
 			l.cutBetween(n.Machine(), l.findMachine(args[0]))
@@ -156,7 +156,7 @@ func (l *lab) strandWithNode(args []string) {
 	}
 }
 
-func (l *lab) cloneFirstHost() {
+func (l *clusterLab) cloneFirstHost() {
 	clone := l.addHost("clone")
 	l.hosts = append(l.hosts, clone)
 	for _, dir := range []string{"/etc/witnessd", "/var/lib"} {
@@ -166,7 +166,7 @@ func (l *lab) cloneFirstHost() {
 }
 
 // restoreWitness makes a witness of one node from the snapshot.
-func (l *lab) restoreWitness() {
+func (l *clusterLab) restoreWitness() {
 	l.nodes = l.nodes[:1]
 	l.check(l.nodes[0].Restore(filepath.Join(l.fleet.Dir(), "backup")))
 	l.repairWitness()
@@ -177,7 +177,7 @@ func (l *lab) restoreWitness() {
 
 // sendMalformed sends a host's agent a message of random type and content, whose length may be wrong. Half of the time
 // a valid preinit message comes first.
-func (l *lab) sendMalformed(h *host.Host) {
+func (l *clusterLab) sendMalformed(h *host.Host) {
 	const preinit = "\x00\x00\x00\x00\x00\x0f" + "\x00\x00\x00\x04\x00\x00\x00\x01" + "\x00\x01\x00\x03" + clusterName
 	size := l.random.Uint32N(64)
 	message := []byte(pick(l.random, "", preinit))

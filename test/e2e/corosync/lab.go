@@ -14,13 +14,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/e2e/corosync/host"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // clusterName is the cluster's name in corosync and in the witness.
@@ -29,36 +29,36 @@ const clusterName = "lab"
 // stepTimeout bounds every wait and command. It only ends a run that hangs, so it is generous.
 const stepTimeout = 2 * time.Minute
 
-// lab is one run of a row: a new cluster and a new witness. As in a test, a step that fails ends the goroutine.
-type lab struct {
+// clusterLab is one run of a row: a new cluster and a new witness. As in a test, a step that fails ends the goroutine.
+type clusterLab struct {
 	ctx    context.Context
 	setup  setup
 	random *rand.Rand
 	job
 	report.Record
 
-	fleet  *fleet.Fleet
-	nodes  []*fleet.Node // the witness's members
+	fleet  *lab.Fleet
+	nodes  []*lab.Node // the witness's members
 	c1, c2 *host.Host
 	hosts  []*host.Host // all that run corosync
 	qnetd  *host.Host   // nil unless the mode is stock
 
 	namedHosts   map[string]*host.Host
-	namedNodes   map[string]*fleet.Node
+	namedNodes   map[string]*lab.Node
 	judgeCommand func(error)    // gets the result of each witnessctl
 	history      *check.History // nil without a database
 
-	cuts     map[[2]fleet.Machine]bool // from, to
-	isolated map[fleet.Machine]bool
+	cuts     map[[2]lab.Machine]bool // from, to
+	isolated map[lab.Machine]bool
 	steps    []string // with timestamps
 }
 
 // runRow runs a row, repairs what it broke, and judges the logs. If that fails, or with keep, the logs are saved.
 func runRow(ctx context.Context, o options, j job) report.Record {
-	l := &lab{
+	l := &clusterLab{
 		ctx: ctx, job: j, setup: j.row.setup, random: rand.New(rand.NewPCG(o.seed, uint64(j.number))),
 		Record: report.Record{Name: j.String(), Seed: o.seed, At: time.Now(), Figures: map[string]time.Duration{}},
-		cuts:   map[[2]fleet.Machine]bool{}, isolated: map[fleet.Machine]bool{}, namedHosts: map[string]*host.Host{},
+		cuts:   map[[2]lab.Machine]bool{}, isolated: map[lab.Machine]bool{}, namedHosts: map[string]*host.Host{},
 	}
 	l.judgeCommand = l.check
 	runSteps(func() {
@@ -95,16 +95,16 @@ func runSteps(steps func()) {
 	<-done
 }
 
-func (l *lab) listHosts() []*host.Host {
+func (l *clusterLab) listHosts() []*host.Host {
 	if l.qnetd == nil {
 		return l.hosts
 	}
 	return append(slices.Clone(l.hosts), l.qnetd)
 }
 
-func (l *lab) startWitness(programs string) {
+func (l *clusterLab) startWitness(programs string) {
 	var err error
-	l.fleet, err = fleet.Start(l.ctx, fleet.Options{Programs: programs, Namespaces: true, Lines: l.setup.lines})
+	l.fleet, err = lab.Start(l.ctx, lab.Options{Programs: programs, Namespaces: true, Lines: l.setup.lines})
 	l.check(err)
 	l.nodes = l.fleet.Nodes
 	if l.mode == stock {
@@ -115,7 +115,7 @@ func (l *lab) startWitness(programs string) {
 	l.findLeader()
 }
 
-func (l *lab) startCluster() {
+func (l *clusterLab) startCluster() {
 	l.c1, l.c2 = l.addHost("c1"), l.addHost("c2")
 	l.hosts = []*host.Host{l.c1, l.c2}
 	if l.hasAgents() {
@@ -132,12 +132,12 @@ func (l *lab) startCluster() {
 }
 
 // hasAgents reports whether the lab itself configures and starts agents.
-func (l *lab) hasAgents() bool { return l.mode != stock && !l.setup.unenrolled }
+func (l *clusterLab) hasAgents() bool { return l.mode != stock && !l.setup.unenrolled }
 
 // hasDevice reports whether the lab itself configures and starts corosync-qdevice.
-func (l *lab) hasDevice() bool { return l.mode == stock || !l.setup.unenrolled }
+func (l *clusterLab) hasDevice() bool { return l.mode == stock || !l.setup.unenrolled }
 
-func (l *lab) addHost(name string) *host.Host {
+func (l *clusterLab) addHost(name string) *host.Host {
 	h, err := host.New(l.fleet, name, filepath.Dir(l.fleet.Program(name, host.Agent)))
 	l.check(err)
 	l.namedHosts[name] = h
@@ -145,48 +145,52 @@ func (l *lab) addHost(name string) *host.Host {
 	return h
 }
 
-func (l *lab) partnerOf(h *host.Host) *host.Host {
+func (l *clusterLab) partnerOf(h *host.Host) *host.Host {
 	if h == l.c1 {
 		return l.c2
 	}
 	return l.c1
 }
 
-func (l *lab) logf(format string, args ...any) {
+func (l *clusterLab) logf(format string, args ...any) {
 	l.steps = append(l.steps, time.Now().UTC().Format(time.StampMilli)+" "+fmt.Sprintf(format, args...))
 }
 
-func (l *lab) addFinding(class check.Class, format string, args ...any) {
+func (l *clusterLab) addFinding(class check.Class, format string, args ...any) {
 	l.logf("FAILED: "+format, args...)
 	l.Findings = append(l.Findings, check.Finding{Class: class, Text: fmt.Sprintf(format, args...)})
 }
 
 // errorf records a failure, and continues.
-func (l *lab) errorf(format string, args ...any) { l.addFinding(check.Progress, format, args...) }
+func (l *clusterLab) errorf(format string, args ...any) {
+	l.addFinding(check.Progress, format, args...)
+}
 
 // fatalf records a failure, and ends the row.
-func (l *lab) fatalf(format string, args ...any) {
+func (l *clusterLab) fatalf(format string, args ...any) {
 	l.errorf(format, args...)
 	runtime.Goexit()
 }
 
-func (l *lab) check(err error) {
+func (l *clusterLab) check(err error) {
 	if err != nil {
 		l.fatalf("%v", err)
 	}
 }
 
 // observe lets a fault last, to show what does not happen in that time.
-func (l *lab) observe(d time.Duration) { l.check(clock.Sleep(l.ctx, d)) }
+func (l *clusterLab) observe(d time.Duration) { l.check(clock.Sleep(l.ctx, d)) }
 
-func (l *lab) await(what string, done func() bool) { l.awaitEvery(200*time.Millisecond, what, done) }
+func (l *clusterLab) await(what string, done func() bool) {
+	l.awaitEvery(200*time.Millisecond, what, done)
+}
 
-func (l *lab) awaitEvery(interval time.Duration, what string, done func() bool) {
-	l.check(poll.Every(l.ctx, interval, stepTimeout, func() error { return poll.Want(done(), "waiting for %s", what) }))
+func (l *clusterLab) awaitEvery(interval time.Duration, what string, done func() bool) {
+	l.check(testenv.PollEvery(l.ctx, interval, stepTimeout, func() error { return testenv.Want(done(), "waiting for %s", what) }))
 }
 
 // run runs a command that must succeed on a host, and returns its output.
-func (l *lab) run(h *host.Host, args ...string) string {
+func (l *clusterLab) run(h *host.Host, args ...string) string {
 	l.logf("%s: %s", h.Name, strings.Join(args, " "))
 	ctx, cancel := context.WithTimeout(l.ctx, stepTimeout)
 	defer cancel()
@@ -195,56 +199,56 @@ func (l *lab) run(h *host.Host, args ...string) string {
 	return out
 }
 
-func (l *lab) systemctl(h *host.Host, args ...string) {
+func (l *clusterLab) systemctl(h *host.Host, args ...string) {
 	l.run(h, append([]string{"systemctl"}, args...)...)
 }
 
 // ctl runs a witnessctl command, and returns its output.
-func (l *lab) ctl(args ...string) string {
+func (l *clusterLab) ctl(args ...string) string {
 	l.logf("witnessctl %s", strings.Join(args, " "))
 	out, err := l.fleet.Ctl(l.ctx, append([]string{"--timeout", stepTimeout.String()}, args...)...)
-	l.judgeCommand(poll.Want(err == nil, "witnessctl %s: %w: %s", strings.Join(args, " "), err, out))
+	l.judgeCommand(testenv.Want(err == nil, "witnessctl %s: %w: %s", strings.Join(args, " "), err, out))
 	return out
 }
 
 // judgeCommands runs steps whose witnessctl commands need not succeed.
-func (l *lab) judgeCommands(judge func(error), steps func()) {
+func (l *clusterLab) judgeCommands(judge func(error), steps func()) {
 	l.judgeCommand = judge
 	steps()
 	l.judgeCommand = l.check
 }
 
-func (l *lab) findHost(name string) *host.Host {
-	l.check(poll.Want(l.namedHosts[name] != nil, "no host is named %s", name))
+func (l *clusterLab) findHost(name string) *host.Host {
+	l.check(testenv.Want(l.namedHosts[name] != nil, "no host is named %s", name))
 	return l.namedHosts[name]
 }
 
-func (l *lab) findMachine(name string) fleet.Machine {
+func (l *clusterLab) findMachine(name string) lab.Machine {
 	if n := l.namedNodes[name]; n != nil {
 		return n.Machine()
 	}
 	return l.findHost(name).Machine
 }
 
-func (l *lab) nameNodes() {
+func (l *clusterLab) nameNodes() {
 	i := slices.Index(l.nodes, l.findLeader())
 	l.logf("the leader is %s", l.nodes[i].ID)
-	l.namedNodes = map[string]*fleet.Node{
+	l.namedNodes = map[string]*lab.Node{
 		"leader": l.nodes[i], "follower1": l.nodes[(i+1)%3], "follower2": l.nodes[(i+2)%3],
 	}
 }
 
-func (l *lab) parseDuration(text string) time.Duration {
+func (l *clusterLab) parseDuration(text string) time.Duration {
 	d, err := time.ParseDuration(text)
 	l.check(err)
 	return d
 }
 
-func (l *lab) writeFile(h *host.Host, path, text string) {
+func (l *clusterLab) writeFile(h *host.Host, path, text string) {
 	l.check(os.WriteFile(h.Path(path), []byte(text), 0o644))
 }
 
-func (l *lab) findLeader() (leader *fleet.Node) {
+func (l *clusterLab) findLeader() (leader *lab.Node) {
 	l.await("a leader", func() bool {
 		leader, _ = l.fleet.Leader(l.ctx)
 		return leader != nil
@@ -253,7 +257,7 @@ func (l *lab) findLeader() (leader *fleet.Node) {
 }
 
 // awaitCluster waits until the witness's view of the cluster meets a condition. That view is never used for a verdict.
-func (l *lab) awaitCluster(what string, done func(*witnessv1.Cluster) bool) {
+func (l *clusterLab) awaitCluster(what string, done func(*witnessv1.Cluster) bool) {
 	conn, err := l.findLeader().Connect()
 	l.check(err)
 	defer conn.Close()
@@ -266,7 +270,7 @@ func (l *lab) awaitCluster(what string, done func(*witnessv1.Cluster) bool) {
 }
 
 // saveLogs saves all logs, and a summary of the steps and of corosync's states in order of time.
-func (l *lab) saveLogs(dir string) {
+func (l *clusterLab) saveLogs(dir string) {
 	l.check(os.RemoveAll(dir))
 	lines := slices.Clone(l.steps)
 	for _, h := range l.listHosts() {

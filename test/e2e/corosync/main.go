@@ -22,11 +22,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/e2e/corosync/host"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 const (
@@ -89,7 +89,7 @@ func runMatrix(ctx context.Context) (report.Verdict, error) {
 	if err := errors.Join(errFlags, errVersions, err); err != nil {
 		return report.Failed, err
 	}
-	defer fleet.EnableCache()()
+	defer lab.EnableCache()()
 	o.seed = store.ChooseSeed(o.seed)
 	err = runJobs(ctx, o, store)
 	records := append(store.All(), compareWithStock(store.All())...)

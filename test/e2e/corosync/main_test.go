@@ -11,9 +11,9 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/e2e/corosync/internal/timeline"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/e2e/corosync/host"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 func TestJudgeOverlaps(t *testing.T) {
@@ -26,7 +26,7 @@ func TestJudgeOverlaps(t *testing.T) {
 		{overlapWithStock, stock, 1, 0}, {overlapWithStock, stock, 0, 1}, {overlapWithStock, auto, 1, 1},
 		{overlapWithAuto, auto, 1, 0}, {overlapWithAuto, auto, 0, 0}, {overlapWithAuto, manual, 1, 1},
 	} {
-		if got := judgeOverlaps(c.rule, c.mode, make([]timeline.Span, c.overlaps)); len(got) != c.want {
+		if got := judgeOverlaps(c.rule, c.mode, make([]host.Span, c.overlaps)); len(got) != c.want {
 			t.Errorf("%+v: got the failures %q", c, got)
 		}
 	}

@@ -7,8 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
-	"github.com/witnessd/witnessd/test/e2e/corosync/internal/timeline"
+	"github.com/witnessd/witnessd/test/e2e/corosync/host"
 )
 
 // cibTemplate is Pacemaker's configuration. Fencing is off, and the resource with the id service prefers c1.
@@ -26,7 +25,7 @@ const cibTemplate = `<cib validate-with="pacemaker-3.0" admin_epoch="0" epoch="1
 </cib>
 `
 
-func (l *lab) startPacemaker(h *host.Host, resources string) {
+func (l *clusterLab) startPacemaker(h *host.Host, resources string) {
 	const lib = "/var/lib/pacemaker"
 	l.run(h, "mkdir", "-p", "/var/log/pacemaker", lib+"/cib", lib+"/pengine", lib+"/cores", lib+"/blackbox")
 	l.writeFile(h, lib+"/cib/cib.xml", fmt.Sprintf(cibTemplate, resources))
@@ -47,10 +46,10 @@ func formatResource(id, agent string, parameters ...string) string {
 </primitive>`, id, agent, &pairs)
 }
 
-func listOperations(h *host.Host) []string { return timeline.ListOperations(h.Log("pacemaker/detail")) }
+func listOperations(h *host.Host) []string { return host.ListOperations(h.Log("pacemaker/detail")) }
 
 // awaitResource waits until the last thing that Pacemaker did on a host was to start the resource.
-func (l *lab) awaitResource(h *host.Host, id string) {
+func (l *clusterLab) awaitResource(h *host.Host, id string) {
 	l.awaitEvery(time.Second, id+" to start on "+h.Name, func() bool {
 		operations := listOperations(h)
 		return len(operations) > 0 && operations[len(operations)-1] == "start "+id+" ok"
@@ -58,7 +57,7 @@ func (l *lab) awaitResource(h *host.Host, id string) {
 }
 
 // expectSurvivor leaves c2 alone with a resource. The steps must not cost it its connection, quorum or resource.
-func (l *lab) expectSurvivor(steps func()) {
+func (l *clusterLab) expectSurvivor(steps func()) {
 	l.startPacemaker(l.c2, formatResource("service", "Dummy"))
 	l.powerOff(l.c1)
 	l.awaitHolder(l.c2)

@@ -12,9 +12,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/testenv"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 	commitsPerNode = 200
 )
 
-func (l *lab) failOverPostgres() {
+func (l *clusterLab) failOverPostgres() {
 	group := l.createDatabase()
 	l.startPacemaker(l.c1, group)
 	l.awaitResource(l.c1, "address")
@@ -34,7 +34,7 @@ func (l *lab) failOverPostgres() {
 	})
 	clients := l.newClients()
 	install := func() error { return clients.AsOwner(l.ctx, serviceAddress, clients.Install) }
-	l.check(poll.Until(l.ctx, stepTimeout, install))
+	l.check(testenv.Poll(l.ctx, stepTimeout, install))
 	began := time.Now()
 	clients.Start(l.ctx, serviceAddress)
 	defer clients.Stop()
@@ -53,7 +53,7 @@ func (l *lab) failOverPostgres() {
 }
 
 // createDatabase initializes PostgreSQL in a directory that both nodes see, and returns its resource group.
-func (l *lab) createDatabase() string {
+func (l *clusterLab) createDatabase() string {
 	const mountPoint = "/var/lib/shared"
 	installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if len(installed) == 0 {
@@ -74,7 +74,7 @@ func (l *lab) createDatabase() string {
 		`</group>`
 }
 
-func (l *lab) newClients() *workload.Loop {
+func (l *clusterLab) newClients() *workload.Loop {
 	machine, err := l.fleet.NewMachine("writer")
 	l.check(err)
 	return &workload.Loop{

@@ -42,8 +42,8 @@ type row struct {
 	overlap    overlap
 	// compared rows run comparedRuns times, and the witness may take at most comparedMargin longer than qnetd.
 	compared bool
-	steps    string     // a script; see actions.go
-	run      func(*lab) // for a row whose steps pass data to each other
+	steps    string            // a script; see actions.go
+	run      func(*clusterLab) // for a row whose steps pass data to each other
 }
 
 // selectRows returns the rows that match a comma-separated list of names, in which * is a wildcard.
@@ -300,26 +300,26 @@ var rows = []row{{
 	section: "Enrollment", name: "enroll", modes: []mode{manual}, setup: setup{unenrolled: true},
 	text: "A `two_node` cluster enrolls one node after the other, and later leaves while the witness is down. " +
 		"Neither costs quorum. In between, a split is decided, and the lone holder may not leave.",
-	run: (*lab).enrollInTurn,
+	run: (*clusterLab).enrollInTurn,
 }, {
-	name: "enroll-together", modes: []mode{manual}, setup: setup{unenrolled: true}, run: (*lab).enrollTogether,
+	name: "enroll-together", modes: []mode{manual}, setup: setup{unenrolled: true}, run: (*clusterLab).enrollTogether,
 	text: "Both nodes enroll at once, leave at once, and join again. Neither loses quorum.",
 }, {
 	name: "enroll-qnetd", modes: []mode{stock}, setup: setup{unenrolled: true, heuristics: true, tieBreaker: "highest"},
 	text: "A cluster moves from qnetd to the witness and back, without a loss of quorum. Its tie breaker still decides.",
-	run:  (*lab).enrollFromQnetd,
+	run:  (*clusterLab).enrollFromQnetd,
 }, {
-	name: "enroll-lms", modes: []mode{stock}, setup: setup{unenrolled: true}, run: (*lab).refuseLMS,
+	name: "enroll-lms", modes: []mode{stock}, setup: setup{unenrolled: true}, run: (*clusterLab).refuseLMS,
 	text: "Enrollment refuses the algorithm `lms`, changes nothing, and leaves the token valid.",
 }, {
-	section: "PostgreSQL under Pacemaker", name: "postgres", modes: witnessModes, run: (*lab).failOverPostgres,
+	section: "PostgreSQL under Pacemaker", name: "postgres", modes: witnessModes, run: (*clusterLab).failOverPostgres,
 	text: "A group of Filesystem, pgsql and IPaddr2 runs on a shared directory, under a writer. Its node loses power " +
 		"as the leader is killed. No acknowledged row is lost. The directory keeps its page cache.",
 }, {
 	section: "Random faults", name: randomRow, modes: witnessModes,
 	text: "The nodes lose each other in a random way. Four random faults, repairs or cluster commands follow, up " +
 		"to 8 s apart. Only `manual` has frozen qdevices and paused hosts, and only `auto` changes its policy.",
-	run: func(l *lab) { l.play(drawScript(l.random, l.mode)) },
+	run: func(l *clusterLab) { l.play(drawScript(l.random, l.mode)) },
 }, {
 	// A slow machine cannot fail the short rows. They wait for no device timeout, so it can be long.
 	section: "The short run of CI", name: "short", modes: witnessModes, setup: setup{timeout: time.Minute},

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // stopped describes a node's exit.
@@ -26,7 +26,7 @@ type stopped struct {
 }
 
 // run starts a node that is expected to exit by itself.
-func (w *witness) run(ctx context.Context, n *fleet.Node) <-chan stopped {
+func (w *witness) run(ctx context.Context, n *lab.Node) <-chan stopped {
 	ended := make(chan stopped, 1)
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	cmd := exec.CommandContext(ctx, w.Program(n.ID, "witnessd"), "run", "--config", w.configPath(n))

@@ -15,10 +15,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 var (
@@ -129,7 +129,7 @@ func (w *witness) checkFinalState(ctx context.Context, l *load) (problems []stri
 // waitConverged waits until all nodes are at the same index, and checks that their states are equal.
 func (w *witness) waitConverged(ctx context.Context) ([]view, error) {
 	views := make([]view, len(w.clients))
-	err := poll.Every(ctx, 20*time.Millisecond, recoveryTimeout, func() (err error) {
+	err := testenv.PollEvery(ctx, 20*time.Millisecond, recoveryTimeout, func() (err error) {
 		for i, c := range w.clients {
 			if views[i], err = c.readView(ctx); err != nil || views[i].index != views[0].index {
 				return errors.Join(fmt.Errorf("indexes %d, %d, %d", views[0].index, views[1].index, views[2].index), err)

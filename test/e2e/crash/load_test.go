@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/testenv"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -70,8 +70,8 @@ func (l *load) stop() {
 func (l *load) makesProgress() bool {
 	const more = 60
 	had := l.acknowledged.Load()
-	return poll.Every(l.t.Context(), 20*time.Millisecond, recoveryTimeout, func() error {
-		return poll.Want(l.acknowledged.Load() >= had+more, "too few changes")
+	return testenv.PollEvery(l.t.Context(), 20*time.Millisecond, recoveryTimeout, func() error {
+		return testenv.Want(l.acknowledged.Load() >= had+more, "too few changes")
 	}) == nil
 }
 

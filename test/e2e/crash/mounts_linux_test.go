@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 const privateMounts = "CRASH_PRIVATE_MOUNTS"

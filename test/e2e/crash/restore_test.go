@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/internal/identity"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
@@ -67,11 +67,11 @@ func (w *witness) resetNodes(t *testing.T) {
 	}
 }
 
-func (w *witness) configPath(n *fleet.Node) string {
+func (w *witness) configPath(n *lab.Node) string {
 	return filepath.Join(w.Dir(), n.ID, "witnessd.yaml")
 }
 
-func (w *witness) restore(ctx context.Context, n *fleet.Node, backup string) (string, error) {
+func (w *witness) restore(ctx context.Context, n *lab.Node, backup string) (string, error) {
 	out, err := exec.CommandContext(ctx, w.Program(n.ID, "witnessd"), "restore",
 		"--config", w.configPath(n), "--snapshot", backup).CombinedOutput()
 	return string(out), err
@@ -119,7 +119,7 @@ func (w *witness) joinNodes(ctx context.Context, t *testing.T) {
 	}
 	for _, n := range w.Nodes[1:] {
 		add := func() error { return w.Command(ctx, "node", "add", n.ID+"-new", "--raft", n.Raft, "--api", n.API) }
-		if err := poll.Until(ctx, recoveryTimeout, add); err != nil {
+		if err := testenv.Poll(ctx, recoveryTimeout, add); err != nil {
 			t.Fatal(err)
 		}
 	}

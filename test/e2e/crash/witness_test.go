@@ -15,19 +15,19 @@ import (
 	"google.golang.org/grpc/backoff"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // witness is three nodes as processes, and a client of each.
 type witness struct {
-	*fleet.Fleet
+	*lab.Fleet
 	clients []client
 	terms   map[string]uint64 // the highest that each node has reported
 }
 
 type client struct {
-	node    *fleet.Node
+	node    *lab.Node
 	conn    *grpc.ClientConn
 	admin   witnessv1.AdminServiceClient
 	witness witnessv1.WitnessServiceClient
@@ -36,7 +36,7 @@ type client struct {
 // startWitness starts three nodes, and for each of the named pairs two hosts with real agents and databases.
 func startWitness(ctx context.Context, t *testing.T, pairs ...string) *witness {
 	t.Helper()
-	f, err := fleet.Start(ctx, fleet.Options{Engine: "demo", Pairs: pairs})
+	f, err := lab.Start(ctx, lab.Options{Engine: "demo", Pairs: pairs})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func (w *witness) call(ctx context.Context, rng *rand.Rand, ask func(context.Con
 // back.
 func (w *witness) waitOpen(ctx context.Context, c client) error {
 	var status *witnessv1.GetStatusResponse
-	err := poll.Every(ctx, 10*time.Millisecond, recoveryTimeout, func() (err error) {
+	err := testenv.PollEvery(ctx, 10*time.Millisecond, recoveryTimeout, func() (err error) {
 		attempt, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		status, err = c.witness.GetStatus(attempt, &witnessv1.GetStatusRequest{Local: true})
@@ -90,7 +90,7 @@ func (w *witness) waitOpen(ctx context.Context, c client) error {
 	}
 	had := w.terms[c.node.ID]
 	w.terms[c.node.ID] = max(had, status.GetTerm())
-	return poll.Want(status.GetTerm() >= had, "node %s is in term %d, and was in term %d",
+	return testenv.Want(status.GetTerm() >= had, "node %s is in term %d, and was in term %d",
 		c.node.ID, status.GetTerm(), had)
 }
 
@@ -136,7 +136,7 @@ func (c client) takeBackup(ctx context.Context) ([]byte, error) {
 }
 
 // dataDir returns a node's data directory.
-func (w *witness) dataDir(n *fleet.Node) string { return filepath.Join(w.Dir(), n.ID, "data") }
+func (w *witness) dataDir(n *lab.Node) string { return filepath.Join(w.Dir(), n.ID, "data") }
 
 // fatalLogLines returns the log lines that must not appear even after a crash.
 func (w *witness) fatalLogLines() []string {

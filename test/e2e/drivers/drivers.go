@@ -9,9 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/manual"
-	"github.com/witnessd/witnessd/test/internal/program"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 const testdata = "test/e2e/drivers/testdata/"
@@ -30,7 +28,7 @@ type driver struct {
 
 // builder makes drivers from the page, with the addresses of a pair in place of db1 and db2.
 type builder struct {
-	page  manual.Page
+	page  lab.ManualPage
 	hosts *strings.Replacer
 	dir   string
 	errs  []error
@@ -43,11 +41,11 @@ func (b *builder) block(heading, language string) string {
 }
 
 func (b *builder) run(ctx context.Context, command ...string) {
-	b.errs = append(b.errs, program.Run(ctx, command...))
+	b.errs = append(b.errs, lab.RunProgram(ctx, command...))
 }
 
 func (b *builder) java(jar, url string) []string {
-	return append(program.Java(b.dir, jar), "Client", url)
+	return append(lab.Java(b.dir, jar), "Client", url)
 }
 
 func python(connect string) []string {
@@ -98,7 +96,7 @@ func (b *builder) mariadbDrivers() []driver {
 }
 
 // applyKernelSettings sets the page's sysctls in a client machine's network namespace.
-func applyKernelSettings(page manual.Page, machine *fleet.ClientMachine) error {
+func applyKernelSettings(page lab.ManualPage, machine *lab.ClientMachine) error {
 	block, err := page.Block("Kernel settings", "ini")
 	if err != nil {
 		return err

@@ -15,10 +15,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/manual"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 type options struct {
@@ -51,11 +50,11 @@ func run(ctx context.Context, o options, limit time.Duration, result *check.Resu
 	if o.gateFence && engine != "mariadb" {
 		return errors.New("-gate-fence needs -engine mariadb, whose clients use the gates")
 	}
-	page, err := manual.Read("docs/guides/clients.md")
+	page, err := lab.ReadManual("docs/guides/clients.md")
 	if err != nil {
 		return err
 	}
-	f, err := fleet.Start(ctx, fleet.Options{
+	f, err := lab.Start(ctx, lab.Options{
 		Engine: engine, Pairs: []string{"app"}, Namespaces: true, Gates: engine == "mariadb", Programs: o.programs,
 	})
 	if err != nil {
@@ -105,7 +104,7 @@ func run(ctx context.Context, o options, limit time.Duration, result *check.Resu
 	return s.pullCable(ctx, primary, limit)
 }
 
-func ipOf(h *fleet.Host) string {
+func ipOf(h *lab.Host) string {
 	ip, _, _ := net.SplitHostPort(h.Database)
 	return ip
 }

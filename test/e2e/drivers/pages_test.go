@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/test/internal/manual"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // TestPagesAgree checks that a page that recommends a libpq string has the settings that make drivers has tested.
 func TestPagesAgree(t *testing.T) {
 	const clients = "../../../docs/guides/clients.md"
-	page, err := manual.Read(clients)
+	page, err := lab.ReadManual(clients)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func TestPagesAgree(t *testing.T) {
 		if path == clients {
 			continue
 		}
-		if page, err = manual.Read(path); err != nil {
+		if page, err = lab.ReadManual(path); err != nil {
 			t.Fatal(err)
 		}
 		for _, found := range hostList.FindAllString(page.Text, -1) {

@@ -15,11 +15,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/manual"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 const (
@@ -34,11 +33,11 @@ const (
 // partitions cuts the primary off from mirror and witness, but not from clients that cancel their commits.
 type partitions struct {
 	options
-	fleet   *fleet.Fleet
-	machine *fleet.ClientMachine
-	writers map[*fleet.Host][]writer // by the host that they try first
-	cutting atomic.Bool              // see writer.queues
-	result  *check.Result            // of all writers
+	fleet   *lab.Fleet
+	machine *lab.ClientMachine
+	writers map[*lab.Host][]writer // by the host that they try first
+	cutting atomic.Bool            // see writer.queues
+	result  *check.Result          // of all writers
 }
 
 // writer is a client that inserts one row after the other.
@@ -76,8 +75,8 @@ func (b *builder) listWriters(ctx context.Context, engine string) ([]writer, err
 	}, err
 }
 
-func runPartitions(ctx context.Context, o options, f *fleet.Fleet, page manual.Page, result *check.Result) (err error) {
-	p := &partitions{options: o, fleet: f, writers: map[*fleet.Host][]writer{}, result: result}
+func runPartitions(ctx context.Context, o options, f *lab.Fleet, page lab.ManualPage, result *check.Result) (err error) {
+	p := &partitions{options: o, fleet: f, writers: map[*lab.Host][]writer{}, result: result}
 	if p.machine, err = f.NewClientMachine("clients"); err != nil {
 		return err
 	}
@@ -103,11 +102,11 @@ func runPartitions(ctx context.Context, o options, f *fleet.Fleet, page manual.P
 }
 
 // configureFence restarts the host's agent if the options differ from its defaults.
-func (p *partitions) configureFence(h *fleet.Host) error {
+func (p *partitions) configureFence(h *lab.Host) error {
 	if !p.gateFence {
 		return nil
 	}
-	path := filepath.Join(filepath.Dir(h.Path(fleet.RunDir)), "witness-agent.yaml")
+	path := filepath.Join(filepath.Dir(h.Path(lab.RunDir)), "witness-agent.yaml")
 	config, err := os.ReadFile(path)
 	if err != nil {
 		return err
@@ -193,14 +192,14 @@ func (w *writer) insert(ctx context.Context) error {
 }
 
 // failOver cuts the primary off until the mirror has taken over, and waits until the pair is armed again.
-func (p *partitions) failOver(ctx context.Context, primary, mirror *fleet.Host, direction string) error {
+func (p *partitions) failOver(ctx context.Context, primary, mirror *lab.Host, direction string) error {
 	// The lab cuts one link at a time. The mirror's comes last, so the partition is complete when commits begin to wait.
-	var others []fleet.Machine
+	var others []lab.Machine
 	for _, node := range p.fleet.Nodes {
 		others = append(others, node.Machine())
 	}
 	others = append(others, mirror.Machine())
-	forEachLink := func(do func(from, to fleet.Machine) error) (err error) {
+	forEachLink := func(do func(from, to lab.Machine) error) (err error) {
 		for _, other := range others {
 			if direction != "inbound" {
 				err = errors.Join(err, do(primary.Machine(), other))
@@ -217,22 +216,22 @@ func (p *partitions) failOver(ctx context.Context, primary, mirror *fleet.Host, 
 	}
 	p.cutting.Store(true)
 	time.Sleep(queueDelay)
-	if err := forEachLink(fleet.Machine.CutToward); err != nil {
+	if err := forEachLink(lab.Machine.CutToward); err != nil {
 		return err
 	}
 	time.Sleep(queueDelay)
 	p.cutting.Store(false)
-	if !poll.True(ctx, partitionTimeout, func() bool { return mirror.Probe("/primary") }) {
+	if !testenv.Eventually(ctx, partitionTimeout, func() bool { return mirror.Probe("/primary") }) {
 		return fmt.Errorf("%s did not take over", mirror.Name)
 	}
-	if err := forEachLink(fleet.Machine.RestoreToward); err != nil {
+	if err := forEachLink(lab.Machine.RestoreToward); err != nil {
 		return err
 	}
 	_, err := p.fleet.WaitArmed(ctx, partitionTimeout)
 	return err
 }
 
-func (p *partitions) judgeWriters(ctx context.Context, primary *fleet.Host, writers []writer) error {
+func (p *partitions) judgeWriters(ctx context.Context, primary *lab.Host, writers []writer) error {
 	reader, err := startProcess(ctx, p.machine, p.writers[primary][0].command)
 	if err != nil {
 		return err

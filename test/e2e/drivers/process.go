@@ -9,19 +9,18 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/program"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // process is a running client program. It reads one statement per line, connects if it has no connection, and prints
 // "ok" with the first value of the result, or "error" with a message. After an error it drops its connection.
-type process struct{ *program.Process }
+type process struct{ *lab.Program }
 
 // startProcess starts a client, which is killed when ctx ends.
-func startProcess(ctx context.Context, machine *fleet.ClientMachine, command []string) (*process, error) {
+func startProcess(ctx context.Context, machine *lab.ClientMachine, command []string) (*process, error) {
 	command = append([]string{"env", "PGUSER=app", "PGDATABASE=app"}, command...)
-	p, err := program.Start(ctx, machine, os.Stderr, command...)
+	p, err := lab.StartProgram(ctx, machine, os.Stderr, command...)
 	return &process{p}, err
 }
 

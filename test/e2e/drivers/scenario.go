@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 const (
@@ -48,7 +48,7 @@ type session struct {
 
 type scenario struct {
 	sql          dialect
-	plain, tuned *fleet.ClientMachine
+	plain, tuned *lab.ClientMachine
 	monitor      *process
 	sessions     []session
 }
@@ -139,7 +139,7 @@ func (s *scenario) block(ctx context.Context) error {
 	return nil
 }
 
-func (s *scenario) pullCable(ctx context.Context, primary *fleet.Host, limit time.Duration) error {
+func (s *scenario) pullCable(ctx context.Context, primary *lab.Host, limit time.Duration) error {
 	if err := s.block(ctx); err != nil {
 		return err
 	}

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/action"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/action"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 const (
@@ -66,11 +66,11 @@ func (t *trial) checkSessionsCut(c *action.Call) {
 // checkSessionsKept requires that no working session was closed, and that no connection to the primary failed.
 func (t *trial) checkSessionsKept(c *action.Call) {
 	t.awaitLateAnswers(c)
-	t.expectNoLoss(func(l fleet.Loss) bool { return l.Answers > 0 || l.Client.Name == t.primary.Name })
+	t.expectNoLoss(func(l lab.Loss) bool { return l.Answers > 0 || l.Client.Name == t.primary.Name })
 }
 
-func (t *trial) expectNoLoss(counts func(fleet.Loss) bool) {
-	losses := slices.DeleteFunc(t.Clients.Losses(), func(l fleet.Loss) bool { return l.At.Before(t.began) || !counts(l) })
+func (t *trial) expectNoLoss(counts func(lab.Loss) bool) {
+	losses := slices.DeleteFunc(t.Clients.Losses(), func(l lab.Loss) bool { return l.At.Before(t.began) || !counts(l) })
 	if len(losses) > 0 {
 		t.expect(false, "%d sessions or connections failed, the first to %s after %v: %s", len(losses), losses[0].Client.Name,
 			losses[0].At.Sub(t.began), losses[0].Why)
@@ -80,15 +80,15 @@ func (t *trial) expectNoLoss(counts func(fleet.Loss) bool) {
 // checkGates requires that every gate leads to the primary, and that no connection to the target's gates failed, except
 // those in progress when the gate closed all sessions to the old primary.
 func (t *trial) checkGates(c *action.Call) {
-	isMisled := func(a fleet.Answer) bool { return a.Client.ByGate() && !a.Primary }
+	isMisled := func(a lab.Answer) bool { return a.Client.ByGate() && !a.Primary }
 	t.expect(!slices.ContainsFunc(t.Clients.Answers(), isMisled), "a gate led to the mirror")
 	for _, one := range t.List {
 		t.expect(!one.ByGate() || t.Clients.Refusals(one) == 0, "%s led to a server that refused a commit", one.Name)
 	}
 	losses := t.Clients.Losses()
-	t.expectNoLoss(func(failed fleet.Loss) bool {
-		isOpen := failed.Client.Name == fleet.GateOf(c.Host) || len(c.Hosts) > 1 && failed.Client.ByGate()
-		return isOpen && failed.Answers == 0 && !slices.ContainsFunc(losses, func(l fleet.Loss) bool {
+	t.expectNoLoss(func(failed lab.Loss) bool {
+		isOpen := failed.Client.Name == lab.GateOf(c.Host) || len(c.Hosts) > 1 && failed.Client.ByGate()
+		return isOpen && failed.Answers == 0 && !slices.ContainsFunc(losses, func(l lab.Loss) bool {
 			return l.Client.Name == failed.Client.Name && l.Answers > 0 && failed.Began.Before(l.At) &&
 				l.At.Sub(failed.At).Abs() < 100*time.Millisecond
 		})
@@ -118,8 +118,8 @@ func (t *trial) watchAddress(c *action.Call) {
 		}
 		t.expect(!lost.IsZero() && !taken.IsZero(), "the address did not move to the mirror: %v", spans)
 		t.expect(!taken.Before(lost) || !lost.After(limit), "both hosts had the address for %v", lost.Sub(taken))
-		t.expect(slices.ContainsFunc(t.ListCommits(), func(a fleet.Answer) bool {
-			return a.Client.Name == fleet.ByAddress && !a.Client.Brief && a.At.After(t.began)
+		t.expect(slices.ContainsFunc(t.ListCommits(), func(a lab.Answer) bool {
+			return a.Client.Name == lab.ByAddress && !a.Client.Brief && a.At.After(t.began)
 		}), "no client was served by the address")
 	})
 }
@@ -144,7 +144,7 @@ func (t *trial) changeUnit(c *action.Call) {
 	h, began := c.Host, time.Now()
 	h.WithoutNetAdmin = strings.Contains(c.Arg, "unprivileged")
 	if c.Arg != "unprivileged" { // With only one of the two, the agent would rely on its watchdog process.
-		h.Supervision = fleet.Supervision{Watchdog: 2 * time.Second, AtEnd: fleet.AtEnd()}
+		h.Supervision = lab.Supervision{Watchdog: 2 * time.Second, AtEnd: lab.AtEnd()}
 	}
 	t.do("stop-agent@" + h.Name)
 	t.Must(h.FlushFilter())
@@ -193,7 +193,7 @@ func (t *trial) checkArchive(c *action.Call) {
 		t.Must(t.Lab.Pair.Replay(t.Ctx, backup))
 		t.Retry("the backup has every acknowledged row", func() error {
 			missing, err := t.Clients.Lost(t.Ctx, backup)
-			return poll.Want(err == nil && missing == 0, "%d are missing (%v)", missing, err)
+			return testenv.Want(err == nil && missing == 0, "%d are missing (%v)", missing, err)
 		})
 	})
 }
@@ -207,7 +207,7 @@ func (t *trial) importAndRestartNodes(c *action.Call) {
 	go func() { stop(c.Host.Import(ctx, &imported)) }()
 	seconds, armed := 0, 0
 	for ; time.Since(t.began) < c.Lasts && ctx.Err() == nil; t.Sleep(time.Second) {
-		if seconds++; fleet.Armed(t.Seen()) {
+		if seconds++; lab.Armed(t.Seen()) {
 			armed++
 		}
 		if n := t.Lab.Nodes[seconds%len(t.Lab.Nodes)]; seconds%10 == 0 {

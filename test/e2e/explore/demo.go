@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/action"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/action"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 // scene is one part of a demonstration.
@@ -64,7 +64,7 @@ var sqlServerLayouts = map[string]string{
 
 // showDemo shows the product at work: it prints what happened and when.
 func showDemo(ctx context.Context, o options) (report.Verdict, error) {
-	t := &trial{row: row{setup: "+loopback", clients: (*fleet.Pair).PerHostWriters}}
+	t := &trial{row: row{setup: "+loopback", clients: (*lab.Pair).PerHostWriters}}
 	show := t.showPairs
 	if o.rows == "sites" {
 		t.setup, show = "+loopback "+withSpare, t.showSites
@@ -134,7 +134,7 @@ func (t *trial) showSites(ctx context.Context) []report.Record {
 		t.showCommand("pair list")
 		t.showCommand("replica list")
 	}
-	return []report.Record{{Name: fleet.PairName, Result: t.Check(ctx)}}
+	return []report.Record{{Name: lab.PairName, Result: t.Check(ctx)}}
 }
 
 // showPairs plays the scenes on one pair, while the other must notice nothing.
@@ -168,7 +168,7 @@ func (t *trial) showPairs(ctx context.Context) []report.Record {
 		t.do("switchover done settle/1s")
 	}
 	return []report.Record{
-		{Name: fleet.PairName, Result: t.Check(ctx)}, {Name: orders.Name, Result: bystanders.Check(ctx)},
+		{Name: lab.PairName, Result: t.Check(ctx)}, {Name: orders.Name, Result: bystanders.Check(ctx)},
 	}
 }
 
@@ -179,7 +179,7 @@ func (t *trial) printTakeover() {
 			fmt.Printf("   %6d ms  %s\n", at.Sub(t.began).Milliseconds(), text)
 		}
 	}
-	logged := func(h *fleet.Host, words string) time.Time {
+	logged := func(h *lab.Host, words string) time.Time {
 		at, _ := h.LogTime(t.began, strings.Split(words, ",")...)
 		return at
 	}

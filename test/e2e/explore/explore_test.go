@@ -11,10 +11,10 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/action"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/action"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 func TestMatrixShowsMissedLimit(t *testing.T) {
@@ -101,11 +101,11 @@ func TestJudge(t *testing.T) {
 	} {
 		o, figures := observation{primary: "a", began: at(0), repaired: at(5), until: at(10)}, map[string]time.Duration{}
 		for _, second := range c.commits {
-			client := &fleet.Client{}
+			client := &lab.Client{}
 			if second < 0 {
-				client.Place.On, second = &fleet.Host{}, -second
+				client.Place.On, second = &lab.Host{}, -second
 			}
-			o.commits = append(o.commits, fleet.Answer{Client: client, At: at(second)})
+			o.commits = append(o.commits, lab.Answer{Client: client, At: at(second)})
 		}
 		for word := range strings.FieldsSeq(c.events) {
 			kind, host, _ := strings.Cut(word, ":")

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/action"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/action"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 const postgres, mariadb, demo = "postgres", "mariadb", "demo"
@@ -113,7 +113,7 @@ const exitUsage report.Verdict = 2
 
 func main() {
 	report.Main(func(ctx context.Context) (report.Verdict, error) {
-		defer fleet.EnableCache()()
+		defer lab.EnableCache()()
 		verdict, err := run(ctx, parseFlags(os.Args[1:]))
 		if exit, ok := errors.AsType[exitError](err); ok {
 			fmt.Fprintln(os.Stderr, exit)

@@ -7,17 +7,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/action"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/action"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // measurementRows returns rows that need a quiet machine, and are not in the failure matrix.
 func measurementRows() []row {
 	list := []row{{
 		name: "drills", text: "both kinds of drills under load; they report the downtime that clients see",
-		setup: "load", plan: "measured-drill=switchover@a measured-drill=pull-plug@a", clients: (*fleet.Pair).PlainWriters,
+		setup: "load", plan: "measured-drill=switchover@a measured-drill=pull-plug@a", clients: (*lab.Pair).PlainWriters,
 	}}
 	for _, trip := range []string{"50ms", "100ms", "200ms"} {
 		for _, w := range [][3]string{
@@ -30,7 +30,7 @@ func measurementRows() []row {
 		} {
 			list = append(list, row{
 				name: "distant-" + trip + "-" + w[0], text: "three sites " + trip + " apart: " + w[1], group: "distant",
-				setup: "+lines +wide +small-wal apart=" + trip + " lead@w1 5s armed@a,b", clients: (*fleet.Pair).PlainWriters,
+				setup: "+lines +wide +small-wal apart=" + trip + " lead@w1 5s armed@a,b", clients: (*lab.Pair).PlainWriters,
 				plan: w[2] + " 1s repair apart=0s", // a distant mirror may need minutes to rejoin
 			})
 		}
@@ -42,14 +42,14 @@ func measurementRows() []row {
 func (t *trial) spreadSites(c *action.Call) {
 	trip, err := time.ParseDuration(c.Arg)
 	n, h, away := t.Lab.Nodes, t.Lab.Pair.Hosts, trip/4
-	t.Must(err, t.Lab.Spread(fleet.Site{Nodes: n[:1], Hosts: h[:1], Away: away},
-		fleet.Site{Nodes: n[1:2], Hosts: h[1:], Away: away}, fleet.Site{Nodes: n[2:], Away: away}))
+	t.Must(err, t.Lab.Spread(lab.Site{Nodes: n[:1], Hosts: h[:1], Away: away},
+		lab.Site{Nodes: n[1:2], Hosts: h[1:], Away: away}, lab.Site{Nodes: n[2:], Away: away}))
 }
 
 // awaitElection waits until one of the target's nodes answers as the leader.
 func (t *trial) awaitElection(c *action.Call) {
-	err := poll.Every(t.Ctx, 5*time.Millisecond, time.Minute, func() error {
-		return poll.Want(slices.ContainsFunc(c.Nodes, func(n *fleet.Node) bool {
+	err := testenv.PollEvery(t.Ctx, 5*time.Millisecond, time.Minute, func() error {
+		return testenv.Want(slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool {
 			status, err := n.Status(t.Ctx)
 			return err == nil && status.GetLeader() == n.ID && status.GetReady()
 		}), "no leader was elected")
@@ -60,13 +60,13 @@ func (t *trial) awaitElection(c *action.Call) {
 
 // measureHeartbeats records each host's mean time until the witness answers, and prints the number of elections.
 func (t *trial) measureHeartbeats(c *action.Call) {
-	read := func(h *fleet.Host) (seconds, count float64) {
+	read := func(h *lab.Host) (seconds, count float64) {
 		text, err := h.Metrics()
 		for line := range strings.Lines(text) {
 			_, _ = fmt.Sscanf(line, "witness_agent_answer_seconds_sum %g", &seconds)
 			_, _ = fmt.Sscanf(line, "witness_agent_answer_seconds_count %g", &count)
 		}
-		t.Must(err, poll.Want(count > 0, "the metrics of %s show no answers", h.Name))
+		t.Must(err, testenv.Want(count > 0, "the metrics of %s show no answers", h.Name))
 		return seconds, count
 	}
 	seconds, counts := make([]float64, len(c.Hosts)), make([]float64, len(c.Hosts))
@@ -89,7 +89,7 @@ const maxDrillError = 50 * time.Millisecond
 func (t *trial) measureDrill(c *action.Call) {
 	t.Retry("the dry run passes", func() error { t.Sleep(time.Second); c.Ctl("pair drill sales"); return c.Err })
 	known, earlier := len(t.ReadEvents()), len(t.listHandoverGaps())
-	err := t.Lab.Command(t.Ctx, "pair", "drill", fleet.PairName, "--"+c.Arg, "--confirm", c.Host.Name)
+	err := t.Lab.Command(t.Ctx, "pair", "drill", lab.PairName, "--"+c.Arg, "--confirm", c.Host.Name)
 	t.expect(err == nil, "%v", err)
 	var result *struct {
 		Away        int64 `json:"outage_ms"`

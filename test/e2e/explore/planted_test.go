@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/action"
+	"github.com/witnessd/witnessd/test/action"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // edit replaces the only occurrence of a text in a file of the product.
@@ -24,7 +24,7 @@ type edit struct{ file, old, replacement string }
 // TestPlantedBugs proves the checker on real servers. Each plan must pass as it is, and fail with a bug in the agent.
 func TestPlantedBugs(t *testing.T) {
 	need.Root(t, "network namespaces")
-	defer fleet.EnableCache()()
+	defer lab.EnableCache()()
 	for _, bug := range []struct {
 		name, engine, plan, finding string
 		edits                       []edit
@@ -38,7 +38,7 @@ func TestPlantedBugs(t *testing.T) {
 		{
 			"converted-cluster-not-synced", postgres, "+power +next-major upgrade=continue at=open/30s power-cut@primary/1s",
 			"progress: .* until the pair is healthy",
-			[]edit{{"agent/engine/postgres/internal/upgrade/convert.go", `"--sync-only"`, `"--version"`}},
+			[]edit{{"agent/engine/postgres/upgrade/convert.go", `"--sync-only"`, `"--version"`}},
 		},
 		{
 			"open-fence", postgres, "agent-down@primary 8s", "safety: split brain",
@@ -49,7 +49,7 @@ func TestPlantedBugs(t *testing.T) {
 			"safety: lost acknowledged commits",
 			[]edit{
 				{"agent/engine/mariadb/relay.go", "err != nil || len(l.Pending) == 0", "true"},
-				{"agent/hold/data.go", "sender > s.File.Epoch", "true"}, // otherwise the marks prevent the loss
+				{"agent/lease/data.go", "sender > s.File.Epoch", "true"}, // otherwise the marks prevent the loss
 			},
 		},
 		{
@@ -99,7 +99,7 @@ func buildAgent(t *testing.T, edits []edit) string {
 	}
 	overlay, err := json.Marshal(map[string]any{"Replace": replaced})
 	if err := errors.Join(err, os.WriteFile(dir+"/overlay", overlay, 0o600),
-		fleet.Build(t.Context(), dir, "-overlay", dir+"/overlay", "./cmd/witness-agent")); err != nil {
+		lab.Build(t.Context(), dir, "-overlay", dir+"/overlay", "./cmd/witness-agent")); err != nil {
 		t.Fatal(err)
 	}
 	return dir

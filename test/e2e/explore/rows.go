@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/action"
+	"github.com/witnessd/witnessd/test/action"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // row is a fixed plan, and what the manual says about it.
@@ -17,7 +17,7 @@ type row struct {
 	name, text, group string
 	// The steps of setup come before the measurement, and those of after when the pair has settled.
 	setup, plan, after string
-	clients            func(*fleet.Pair) []*fleet.Client
+	clients            func(*lab.Pair) []*lab.Client
 	decision           decision
 	loss               lossRule
 	limits             map[string]timeLimit
@@ -43,7 +43,7 @@ const (
 
 func newRow(name, text, plan string, limit time.Duration, d decision) row {
 	return row{
-		name: name, text: text, group: "pairs", setup: "answered", plan: plan, decision: d, clients: (*fleet.Pair).Writers,
+		name: name, text: text, group: "pairs", setup: "answered", plan: plan, decision: d, clients: (*lab.Pair).Writers,
 	}.withLimit(downtime, limit, 0)
 }
 
@@ -59,8 +59,8 @@ func (w row) withAfter(steps string) row { w.after += " " + steps; return w }
 
 // withAllPlaces adds writers and readers at every place from which an old primary could be reached.
 func (w row) withAllPlaces(assertions string) row {
-	w.clients = func(p *fleet.Pair) []*fleet.Client {
-		return append(slices.DeleteFunc(p.Writers(), (*fleet.Client).Direct), p.Direct()...)
+	w.clients = func(p *lab.Pair) []*lab.Client {
+		return append(slices.DeleteFunc(p.Writers(), (*lab.Client).Direct), p.Direct()...)
 	}
 	return w.withAfter(assertions)
 }
@@ -329,14 +329,14 @@ func deriveRows(base []row) (list []row) {
 	}
 	for _, name := range []string{"agent-down", "agent-freeze", "host", "switchover"} {
 		w := derive("gate-%s", name, "clients use the gates", "+gates")
-		if w.clients, w.limits, w.after = (*fleet.Pair).GateClients, nil, "late-answers gates-open@b"; name == "switchover" {
+		if w.clients, w.limits, w.after = (*lab.Pair).GateClients, nil, "late-answers gates-open@b"; name == "switchover" {
 			w.after += ",a" // new connections wait at either gate
 		}
 		list = append(list, w)
 	}
 	for _, name := range []string{"isolated", "agent-down", "agent-freeze", "switchover"} {
 		w := derive("address-%s", name, "clients use the VIP", "+vip one-owner 100ms").withAfter("late-answers")
-		w.clients = (*fleet.Pair).VIPClients
+		w.clients = (*lab.Pair).VIPClients
 		list = append(list, w)
 	}
 	busy := func(name string, limit, longest time.Duration) row {
@@ -377,7 +377,7 @@ func soakRows(lasts time.Duration) []row {
 	soak := func(name, text, plan string, d decision) row {
 		w := newRow(name, fmt.Sprint(text, ", all CPUs busy, for ", lasts), plan+lasts.String(), 0, d.within(0))
 		w.group, w.variant = "soaks", lasts.String()
-		w.clients = func(p *fleet.Pair) []*fleet.Client {
+		w.clients = func(p *lab.Pair) []*lab.Client {
 			list := p.Writers()
 			for _, c := range list {
 				c.Interval = 50 * time.Millisecond // keeps the history small enough to judge

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/action"
-	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/action"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 const spareAfter, siteLimit = 5 * time.Second, 15 * time.Second
@@ -41,7 +41,7 @@ const (
 func newSiteRow(name, text, plan string) row {
 	return row{
 		name: name, text: text, group: "sites", setup: "lead@w1 healthy answered", plan: plan, limits: siteLimits,
-		clients: (*fleet.Pair).PerHostWriters,
+		clients: (*lab.Pair).PerHostWriters,
 	}
 }
 
@@ -51,8 +51,8 @@ func (w row) withLoss(rule lossRule) row {
 }
 
 // withClientsOn adds programs that use north1 from the hosts with these indexes.
-func (w row) withClientsOn(work fleet.Work, hosts ...int) row {
-	w.clients = func(p *fleet.Pair) []*fleet.Client {
+func (w row) withClientsOn(work lab.Work, hosts ...int) row {
+	w.clients = func(p *lab.Pair) []*lab.Client {
 		list := p.PerHostWriters()
 		for _, i := range hosts {
 			list = append(list, action.NewClient(p.AllHosts()[i], p.Hosts[0], work))
@@ -68,10 +68,10 @@ func spareRows() []row {
 		"`pair replace-mirror` names a replica. No session is cut, and `/primary` stays 200.",
 		"+sites=spare +gates stays-primary@north1 exchange@north3 done armed@north1,north3 healthy "+
 			"exchange@north2 done armed@north1,north2 healthy downtime=pause not-cloned@hosts")
-	exchange.clients = func(p *fleet.Pair) []*fleet.Client {
+	exchange.clients = func(p *lab.Pair) []*lab.Client {
 		list := p.PerHostWriters()
 		for _, h := range p.AllHosts()[:3] {
-			list = append(list, &fleet.Client{To: []string{h.Gate}, Name: fleet.GateOf(h)})
+			list = append(list, &lab.Client{To: []string{h.Gate}, Name: lab.GateOf(h)})
 		}
 		return list
 	}
@@ -89,7 +89,7 @@ func spareRows() []row {
 			withSpare+"agent-down@north2 isolate@north2 armed@north1,north3 repair=isolate has-server@north2 10s "+
 				"drop=north3@north1 500ms power-cut@north1 commit@north3"),
 		newSiteRow("old-primary", "A primary's agent freezes, and the host is replaced. Its successor cannot read it.",
-			withSpare+"+no-watchdog freeze-agent@north1 armed@north2,north3 4s").withClientsOn(fleet.Reads, 1, 2),
+			withSpare+"+no-watchdog freeze-agent@north1 armed@north2,north3 4s").withClientsOn(lab.Reads, 1, 2),
 	}
 }
 
@@ -101,7 +101,7 @@ func siteRows() []row {
 	failOver := func(name, text, before, fault string, loses bool) row {
 		// The old primary must stay closed without being told.
 		plan := automatic + before + " site-armed mark isolate-site@north " + fault + " site-moved elapsed=site_failover 1s"
-		return newSiteRow(name, text, plan).withClientsOn(fleet.Commits, 0, 1).
+		return newSiteRow(name, text, plan).withClientsOn(lab.Commits, 0, 1).
 			withLoss(lossRule{from: "north1", required: loses, limit: siteLimit})
 	}
 	exact := lossRule{from: "north1", required: true, exact: true}
@@ -115,7 +115,7 @@ func siteRows() []row {
 			"+sites "+loseNorth+"repair commits-removed@north1 kill-agent@north1").withLoss(exact),
 		// In four leases, a pair without replicas would open.
 		newSiteRow("site-boots", "As site-forced, but the old site boots while still cut off. It stays closed.",
-			"+sites "+loseNorth+"repair=power-cut has-agent@north 12s").withClientsOn(fleet.Commits, 0, 1).withLoss(exact),
+			"+sites "+loseNorth+"repair=power-cut has-agent@north 12s").withClientsOn(lab.Commits, 0, 1).withLoss(exact),
 		newSiteRow("site-diverged", "As site-forced, after a local failover that the other site has not received.",
 			"+sites lead@w3 healthy cut=south@north 1s commit@north1 power-cut@north1 commit@north2 "+loseNorth).
 			withLoss(lossRule{from: "north2", required: true}).withAfter("saved@north1"),
@@ -188,7 +188,7 @@ func (t *trial) siteSteps() map[string]func(*action.Call) {
 		"saved":  func(c *action.Call) { t.awaitEvent("COMMITS_SAVED", c.Host) },
 		"saved-if-lost": func(c *action.Call) { // The report may come after the host has caught up.
 			commits, rows := t.ListCommits(), t.readRows(t.Lab.Host(t.Seen().GetPrimary()))
-			if slices.ContainsFunc(commits, func(a fleet.Answer) bool { return !rows[a.Row] }) {
+			if slices.ContainsFunc(commits, func(a lab.Answer) bool { return !rows[a.Row] }) {
 				t.awaitEvent("COMMITS_SAVED", c.Host)
 			}
 		},
@@ -198,7 +198,7 @@ func (t *trial) siteSteps() map[string]func(*action.Call) {
 		},
 		"has-server": func(c *action.Call) { t.Expect(check.Inconclusive, c.Host.HasServer(), "its database has stopped") },
 		"has-agent": await(func(c *action.Call, _ *witnessv1.Pair) bool {
-			return !slices.ContainsFunc(c.Hosts, func(h *fleet.Host) bool { return !h.Probe("/metrics") })
+			return !slices.ContainsFunc(c.Hosts, func(h *lab.Host) bool { return !h.Probe("/metrics") })
 		}),
 		"moved": func(c *action.Call) {
 			primary, mirror := c.Prior.GetPrimary(), t.Lab.Host(c.Prior.GetMirror())
@@ -239,7 +239,7 @@ func (t *trial) siteSteps() map[string]func(*action.Call) {
 func (t *trial) awaitCommitsRemoved(c *action.Call) {
 	for began := time.Now(); time.Since(began) < t.Scale(time.Minute) && t.Sleep(5*time.Millisecond); {
 		_, cloned := c.Host.LogTime(began, "clone complete")
-		if found, _ := filepath.Glob(c.Host.Path(fleet.DataDir) + "/*.rewinding"); cloned || found != nil {
+		if found, _ := filepath.Glob(c.Host.Path(lab.DataDir) + "/*.rewinding"); cloned || found != nil {
 			return
 		}
 	}
@@ -255,7 +255,7 @@ func (t *trial) isSiteUnreachable(_ *action.Call, p *witnessv1.Pair) bool {
 		})
 }
 
-func (t *trial) awaitEvent(kind string, h *fleet.Host) (at time.Time) {
+func (t *trial) awaitEvent(kind string, h *lab.Host) (at time.Time) {
 	t.Await("the history has "+kind+" for "+h.Name, func() bool {
 		return slices.ContainsFunc(t.ReadEvents(), func(e *witnessv1.Event) bool {
 			at = e.GetAt().AsTime()
@@ -265,7 +265,7 @@ func (t *trial) awaitEvent(kind string, h *fleet.Host) (at time.Time) {
 	return at
 }
 
-func (t *trial) readRows(h *fleet.Host) (rows map[int64]bool) {
+func (t *trial) readRows(h *lab.Host) (rows map[int64]bool) {
 	t.Retry(h.Name+" can be read", func() (err error) { rows, err = h.Rows(t.Ctx); return err })
 	return rows
 }
@@ -286,7 +286,7 @@ func (t *trial) probePrimary(c *action.Call) {
 			delete(statuses, 0) // timeouts
 		}
 		t.expect(len(statuses) == 1 && statuses[http.StatusOK] > 0, "responses of /primary by status: %v", statuses)
-		t.expectNoLoss(func(l fleet.Loss) bool { return l.Primary })
+		t.expectNoLoss(func(l lab.Loss) bool { return l.Primary })
 	})
 }
 
@@ -307,14 +307,14 @@ func (t *trial) checkTakenBack(c *action.Call) {
 }
 
 // findNewestVisible returns the latest acknowledged commit that a reader sees on a host.
-func (t *trial) findNewestVisible(h *fleet.Host) fleet.Answer {
+func (t *trial) findNewestVisible(h *lab.Host) lab.Answer {
 	rows := t.readRows(h)
 	for _, a := range slices.Backward(t.ListCommits()) {
 		if rows[a.Row] {
 			return a
 		}
 	}
-	return fleet.Answer{}
+	return lab.Answer{}
 }
 
 const maxLag, lagPath = 5 * time.Second, "/replica?lag=5s"
@@ -355,7 +355,7 @@ func (t *trial) checkLag(c *action.Call) {
 	for began := time.Now(); time.Since(began) < 2*maxLag && t.Sleep(100*time.Millisecond); {
 		if asked := time.Now(); c.Host.Probe(lagPath) {
 			rows, commits := t.readRows(c.Host), t.ListCommits()
-			if i := slices.IndexFunc(commits, func(a fleet.Answer) bool { return !rows[a.Row] }); i >= 0 {
+			if i := slices.IndexFunc(commits, func(a lab.Answer) bool { return !rows[a.Row] }); i >= 0 {
 				stalest = max(stalest, asked.Sub(commits[i].At))
 			}
 		}

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/action"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/action"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 // randomRow is the name of the drawn plans in the results.

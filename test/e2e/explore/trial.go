@@ -9,9 +9,9 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/action"
-	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/action"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // The kinds of events that reveal a decision, and the figure that most rows limit.
@@ -21,12 +21,12 @@ const promoted, reinstated, exposed, downtime = "PROMOTED", "REINSTATED", "EXPOS
 type trial struct {
 	*action.Run
 	row
-	primary, mirror *fleet.Host            // before the plan
-	copies          map[*fleet.Host]string // each host's CopyID before the plan
-	began           time.Time              // of the plan
-	mark, reached   time.Time              // the start of a figure, and the end of the last wait
-	resumes         time.Time              // when writes must resume; zero: at the repair
-	atEnd           []func()               // assertions for when the pair has settled
+	primary, mirror *lab.Host            // before the plan
+	copies          map[*lab.Host]string // each host's CopyID before the plan
+	began           time.Time            // of the plan
+	mark, reached   time.Time            // the start of a figure, and the end of the last wait
+	resumes         time.Time            // when writes must resume; zero: at the repair
+	atEnd           []func()             // assertions for when the pair has settled
 }
 
 // listSteps returns the waits and assertions that only rows use.
@@ -64,7 +64,7 @@ func (t *trial) addFigure(name string, value time.Duration) {
 // begin records the state before the plan.
 func (t *trial) begin() {
 	t.primary, t.mirror = t.Lab.Host(t.Seen().GetPrimary()), t.Lab.Host(t.Seen().GetMirror())
-	t.copies = map[*fleet.Host]string{}
+	t.copies = map[*lab.Host]string{}
 	for _, h := range t.Lab.Pair.AllHosts() {
 		t.copies[h], _ = h.CopyID() // the fake of SQL Server has none
 	}
@@ -118,21 +118,21 @@ func (t *trial) generalSteps() map[string]func(*action.Call) {
 		"not-cloned": expectCloned(false),
 		"paused":     func(*action.Call) { t.expect(t.Seen().GetPause() != nil, "the pair is no longer paused") },
 		"healthy": func(*action.Call) {
-			t.AwaitPair("all hosts are healthy", func(p *witnessv1.Pair) bool { return fleet.CheckHealth(p) == nil })
+			t.AwaitPair("all hosts are healthy", func(p *witnessv1.Pair) bool { return lab.CheckHealth(p) == nil })
 		},
 		"armed": func(c *action.Call) { // The targets are the primary and the mirror.
 			t.AwaitPair(c.Text, func(p *witnessv1.Pair) bool {
-				return fleet.Armed(p) && p.GetPrimary() == c.Host.Name && p.GetMirror() == c.Hosts[1].Name
+				return lab.Armed(p) && p.GetPrimary() == c.Host.Name && p.GetMirror() == c.Hosts[1].Name
 			})
 			t.reached = time.Now()
 		},
 		"answered": func(*action.Call) {
 			t.Await("every client of the primary is answered", func() bool {
-				had := map[*fleet.Client]bool{}
+				had := map[*lab.Client]bool{}
 				for _, a := range t.Clients.Answers() {
 					had[a.Client] = true
 				}
-				return !slices.ContainsFunc(t.List, func(c *fleet.Client) bool {
+				return !slices.ContainsFunc(t.List, func(c *lab.Client) bool {
 					return !had[c] && (!c.Direct() || c.Name == t.Seen().GetPrimary())
 				})
 			})
@@ -165,7 +165,7 @@ const (
 type observation struct {
 	primary                string // before
 	began, repaired, until time.Time
-	commits                []fleet.Answer
+	commits                []lab.Answer
 	events                 []*witnessv1.Event
 }
 
@@ -192,17 +192,17 @@ func (d decision) judge(o observation, figures map[string]time.Duration) (proble
 	report(d.becomesAlone == yes && count[exposed] == 0, "the primary was not exposed")
 	report(d.becomesAlone == no && count[exposed] > 0, "the primary was exposed")
 
-	isOutside := func(c *fleet.Client) bool { return c.Place.On == nil }
+	isOutside := func(c *lab.Client) bool { return c.Place.On == nil }
 	report(o.listTimes(o.repaired, time.Now(), isOutside) == nil, "nothing was acknowledged after the repair")
-	late := o.listTimes(o.began.Add(d.stopsWithin), o.repaired, func(*fleet.Client) bool { return true })
+	late := o.listTimes(o.began.Add(d.stopsWithin), o.repaired, func(*lab.Client) bool { return true })
 	report(d.stopsWithin > 0 && late != nil, "%d commits were acknowledged later than %v after the fault began", len(late),
 		d.stopsWithin)
 	due := o.began.Add(d.servesWithin)
 	report(d.servesWithin > 0 && o.repaired.Sub(due) > time.Second && o.listTimes(due, o.repaired, isOutside) == nil,
 		"nothing was acknowledged from %v after the fault until the repair", d.servesWithin)
 
-	for name, counts := range map[string]func(*fleet.Client) bool{
-		downtime: isOutside, "multi-host downtime": func(c *fleet.Client) bool { return !c.Direct() },
+	for name, counts := range map[string]func(*lab.Client) bool{
+		downtime: isOutside, "multi-host downtime": func(c *lab.Client) bool { return !c.Direct() },
 	} {
 		last, times := o.began, append(o.listTimes(o.began, o.until, counts), o.until)
 		if d.stopsWithin > 0 {
@@ -216,7 +216,7 @@ func (d decision) judge(o observation, figures map[string]time.Duration) (proble
 }
 
 // listTimes returns when the commits of some clients were acknowledged within a period.
-func (o observation) listTimes(from, until time.Time, counts func(*fleet.Client) bool) (times []time.Time) {
+func (o observation) listTimes(from, until time.Time, counts func(*lab.Client) bool) (times []time.Time) {
 	for _, a := range o.commits {
 		if counts(a.Client) && a.At.After(from) && a.At.Before(until) {
 			times = append(times, a.At)

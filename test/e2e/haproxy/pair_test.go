@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // pair is two hosts and a HAProxy in front of them, with the configuration that we ship.
@@ -41,14 +41,14 @@ type host struct {
 
 // The states of a host.
 var (
-	primary = agent.Shown{Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Primary: true, Serving: true,
-		ServesFor: -1, Engine: hold.Observation{Running: true, Role: hold.RolePrimary, Timeline: 3, Position: 100 << 20}}}
-	mirror = agent.Shown{Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4, Following: true, Engine: hold.Observation{
-		Running: true, Role: hold.RoleMirror, Timeline: 3, Position: 100 << 20, Replayed: 100 << 20, Promotable: true,
+	primary = agent.Shown{Status: lease.Status{Name: "payroll", Managed: true, Epoch: 4, Primary: true, Serving: true,
+		ServesFor: -1, Engine: lease.Observation{Running: true, Role: lease.RolePrimary, Timeline: 3, Position: 100 << 20}}}
+	mirror = agent.Shown{Status: lease.Status{Name: "payroll", Managed: true, Epoch: 4, Following: true, Engine: lease.Observation{
+		Running: true, Role: lease.RoleMirror, Timeline: 3, Position: 100 << 20, Replayed: 100 << 20, Promotable: true,
 		Following: true}}, Partner: primary.Engine}
 	handingOver = change(primary, func(s *agent.Shown) { s.HandingOver = true })
 	lagging     = change(mirror, func(s *agent.Shown) { s.Engine.Replayed -= 17e6 })
-	nothing     = agent.Shown{Status: hold.Status{Name: "payroll", Managed: true, Epoch: 4}}
+	nothing     = agent.Shown{Status: lease.Status{Name: "payroll", Managed: true, Epoch: 4}}
 )
 
 func change(s agent.Shown, change func(*agent.Shown)) agent.Shown {
@@ -152,7 +152,7 @@ func listen(t *testing.T) net.Listener {
 
 func newHost(t *testing.T, name string, shown agent.Shown) *host {
 	h := &host{name: name, database: listen(t), http: listen(t), shown: shown}
-	endpoints := agent.RoleEndpoints(clock.Boot[hold.Instant], func() map[string]agent.Shown {
+	endpoints := agent.RoleEndpoints(clock.Boot[lease.Instant], func() map[string]agent.Shown {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		return map[string]agent.Shown{"main": h.shown}

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/test/internal/manual"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 const (
@@ -101,7 +101,7 @@ var codeSpan = regexp.MustCompile("`([^`]+)`")
 
 // readList returns the changes that the manual permits for an engine.
 func readList(file, title string) (list []change, err error) {
-	page, err := manual.Read(file)
+	page, err := lab.ReadManual(file)
 	if err != nil {
 		return nil, err
 	}

@@ -14,12 +14,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // host is a running layout.
 type host struct {
-	*fleet.Host
+	*lab.Host
 	*layout
 	partner  *host
 	baseline facts

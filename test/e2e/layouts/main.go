@@ -19,8 +19,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 const exitUsage report.Verdict = 2
@@ -70,7 +70,7 @@ func (s *suite) run(ctx context.Context) (report.Verdict, error) {
 	if err := errors.Join(errStore, errList, err, os.Chmod(templates, 0o755)); err != nil {
 		return 0, err
 	}
-	defer fleet.EnableCache()()
+	defer lab.EnableCache()()
 	s.list, s.templates = list, templates
 	return s.runSeeds(ctx, store)
 }

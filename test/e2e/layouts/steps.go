@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // writeInterval keeps the clients from using much CPU time.
@@ -64,7 +64,7 @@ func (t *trial) setUp(ctx context.Context) error {
 		}
 		t.addFinding(check.Progress, "setup --dry-run", t.checkDryRun(ctx, h, command))
 		var token string
-		err := poll.Until(ctx, t.timeout, func() (err error) { // The witness may be electing its first leader.
+		err := testenv.Poll(ctx, t.timeout, func() (err error) { // The witness may be electing its first leader.
 			token, err = t.Ctl(ctx, "token", "create", "--host", h.Name)
 			return err
 		})
@@ -87,18 +87,18 @@ func (t *trial) checkDryRun(ctx context.Context, h *host, command string) error 
 	changes := slices.DeleteFunc(compare(before, after), func(d difference) bool {
 		return strings.HasSuffix(d.kind, kindLog) // the line may be on its way
 	})
-	return cmp.Or(errBefore, errRun, errAfter, poll.Want(len(changes) == 0, "%s has changed: %v", h.Name, changes))
+	return cmp.Or(errBefore, errRun, errAfter, testenv.Want(len(changes) == 0, "%s has changed: %v", h.Name, changes))
 }
 
 func (t *trial) createPair(ctx context.Context) error {
-	var writers []*fleet.Client
+	var writers []*lab.Client
 	for _, h := range t.hosts {
 		if err := h.Start(); err != nil {
 			return err
 		}
 		h.idle, h.empty = false, false
-		writers = append(writers, &fleet.Client{
-			Place: fleet.Place{On: h.Host}, To: []string{h.Database}, Name: h.Name, Plain: true, Interval: writeInterval,
+		writers = append(writers, &lab.Client{
+			Place: lab.Place{On: h.Host}, To: []string{h.Database}, Name: h.Name, Plain: true, Interval: writeInterval,
 		})
 	}
 	if err := t.operate(ctx, "create", "--host", "db1=main", "--host", "db2=main", "--primary", "db1"); err != nil {
@@ -117,10 +117,10 @@ func (t *trial) operate(ctx context.Context, verb string, args ...string) error 
 	limited, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	var err error
-	_ = poll.Every(limited, time.Second, t.timeout/2, func() error {
-		err = t.Command(limited, append([]string{"pair", verb, fleet.PairName}, args...)...)
+	_ = testenv.PollEvery(limited, time.Second, t.timeout/2, func() error {
+		err = t.Command(limited, append([]string{"pair", verb, lab.PairName}, args...)...)
 		exit, failed := errors.AsType[*exec.ExitError](err)
-		return poll.Want(!failed || exit.ExitCode() != exitRefused, "refused")
+		return testenv.Want(!failed || exit.ExitCode() != exitRefused, "refused")
 	})
 	if err != nil {
 		return err
@@ -134,8 +134,8 @@ func (t *trial) awaitHealthy(ctx context.Context) error {
 		return err
 	}
 	commits := len(t.clients.Answers())
-	return poll.Until(ctx, t.timeout, func() error {
-		return poll.Want(len(t.clients.Answers()) > commits+2, "no commits")
+	return testenv.Poll(ctx, t.timeout, func() error {
+		return testenv.Want(len(t.clients.Answers()) > commits+2, "no commits")
 	})
 }
 
@@ -166,7 +166,7 @@ func (t *trial) failOver(ctx context.Context) error {
 		return err
 	}
 	after, err := h.output(ctx, identify)
-	t.addFinding(check.Progress, "failover", poll.Want(after == before, "%s was cloned instead of rewound", h.Name))
+	t.addFinding(check.Progress, "failover", testenv.Want(after == before, "%s was cloned instead of rewound", h.Name))
 	return err
 }
 
@@ -198,7 +198,7 @@ func (t *trial) upgrade(ctx context.Context) error {
 // cleanUpUpgrade repeats the command, which is refused until the upgrade has finished.
 func (t *trial) cleanUpUpgrade(ctx context.Context) error {
 	const command = "witness-agent cleanup-upgrade"
-	return poll.Every(ctx, time.Second, t.timeout, func() error {
+	return testenv.PollEvery(ctx, time.Second, t.timeout, func() error {
 		return errors.Join(t.hosts[0].run(ctx, command), t.hosts[1].run(ctx, command))
 	})
 }
@@ -209,7 +209,7 @@ func (t *trial) remove(ctx context.Context) error {
 	t.result = t.clients.Check(ctx)
 	t.result.Findings = append(earlier, t.result.Findings...)
 	h, err := t.findPrimary()
-	if err := errors.Join(err, t.Command(ctx, "pair", "remove", fleet.PairName)); err != nil {
+	if err := errors.Join(err, t.Command(ctx, "pair", "remove", lab.PairName)); err != nil {
 		return err
 	}
 	if err := h.partner.run(ctx, awaitExit); err != nil {

@@ -14,10 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/postgrestest"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 const (
@@ -30,13 +30,13 @@ const (
 
 // trial is the run of one seed.
 type trial struct {
-	*fleet.Lab
+	*lab.Lab
 	suite   *suite
 	plan    *plan
 	hosts   [2]*host
 	timeout time.Duration
 	shared  []string // directories of this machine that the hosts see
-	clients *fleet.Clients
+	clients *lab.Clients
 
 	journal  strings.Builder
 	reported map[string]bool // each difference is reported once, after the step that caused it
@@ -46,8 +46,8 @@ type trial struct {
 func (s *suite) runTrial(ctx context.Context, p *plan) check.Result {
 	t := &trial{suite: s, plan: p, timeout: time.Duration(s.slack) * stepTimeout, reported: map[string]bool{}}
 	var err error
-	t.Lab, err = fleet.StartLab(ctx, fleet.Spec{
-		Options: fleet.Options{Engine: s.engine, Nodes: 1, Namespaces: true, Programs: s.programs}, Unmanaged: true,
+	t.Lab, err = lab.StartLab(ctx, lab.Spec{
+		Options: lab.Options{Engine: s.engine, Nodes: 1, Namespaces: true, Programs: s.programs}, Unmanaged: true,
 	})
 	if t.addFinding(check.Inconclusive, "start the lab", err) {
 		return t.result
@@ -118,10 +118,10 @@ func (t *trial) createHost(ctx context.Context, h *host, script string) error {
 	if err := h.run(ctx, script+strings.Join(h.script, "\n")); err != nil {
 		return err
 	}
-	return poll.Until(ctx, t.timeout, func() (err error) {
+	return testenv.Poll(ctx, t.timeout, func() (err error) {
 		previous := h.baseline
 		h.baseline, err = t.observe(ctx, h)
-		return errors.Join(err, poll.Want(maps.Equal(previous, h.baseline), "%s changes by itself", h.Name))
+		return errors.Join(err, testenv.Want(maps.Equal(previous, h.baseline), "%s changes by itself", h.Name))
 	})
 }
 
@@ -134,9 +134,9 @@ func (t *trial) observe(ctx context.Context, h *host) (facts, error) {
 func (t *trial) checkHost(ctx context.Context, h *host, step string) error {
 	var unlisted []difference
 	var err error
-	_ = poll.Every(ctx, settleInterval, time.Duration(t.suite.slack)*settleTimeout, func() error {
+	_ = testenv.PollEvery(ctx, settleInterval, time.Duration(t.suite.slack)*settleTimeout, func() error {
 		unlisted, err = t.findUnlisted(ctx, h)
-		return poll.Want(err == nil && len(unlisted) == 0, "not yet")
+		return testenv.Want(err == nil && len(unlisted) == 0, "not yet")
 	})
 	for _, d := range unlisted {
 		t.reported[h.Name+d.kind+d.subject] = true
@@ -181,7 +181,7 @@ func (h *host) selectFacts(all facts) facts {
 
 func (t *trial) saveLogs(ctx context.Context) error {
 	dir := filepath.Join(t.suite.logs, fmt.Sprint(t.suite.engine, "-", t.plan.seed))
-	shown, _ := t.Ctl(ctx, "pair", "show", fleet.PairName) // there may be no pair
+	shown, _ := t.Ctl(ctx, "pair", "show", lab.PairName) // there may be no pair
 	err := errors.Join(t.SaveLogs(dir, t.Pair),
 		os.WriteFile(filepath.Join(dir, "commands"), []byte(t.journal.String()+shown), 0o644))
 	for _, h := range t.hosts {

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // product is a failover manager under test.
@@ -23,11 +23,11 @@ type product struct {
 	awaitReady func(context.Context) error
 }
 
-func (l *lab) patroni() product {
+func (l *moveLab) patroni() product {
 	return product{"patroni", "patronictl switchover --leader $from --candidate $to --force", l.awaitPatroni}
 }
 
-func (l *lab) witnessd() product {
+func (l *moveLab) witnessd() product {
 	return product{"witness-agent", "witnessctl pair switchover " + pairName, l.awaitArmed}
 }
 
@@ -42,7 +42,7 @@ const (
 var faults = []fault{crash, lostHost, switchover}
 
 // compareDowntime prints the table of write downtimes.
-func (l *lab) compareDowntime(ctx context.Context, runs int) error {
+func (l *moveLab) compareDowntime(ctx context.Context, runs int) error {
 	w, err := l.startWriter(ctx)
 	if err != nil {
 		return err
@@ -78,9 +78,9 @@ func (l *lab) compareDowntime(ctx context.Context, runs int) error {
 }
 
 // measureFaults returns each fault's downtimes in seconds, and the last primary. The first must be db1.
-func (l *lab) measureFaults(
-	ctx context.Context, p product, w *fleet.Clients, runs int,
-) (map[fault][]float64, *fleet.Host, error) {
+func (l *moveLab) measureFaults(
+	ctx context.Context, p product, w *lab.Clients, runs int,
+) (map[fault][]float64, *lab.Host, error) {
 	results, primary := map[fault][]float64{}, l.hosts[0]
 	for _, f := range slices.Repeat(faults, runs) {
 		// Both products work in cycles of up to a second, and the fault must not always hit the same phase.
@@ -98,9 +98,9 @@ func (l *lab) measureFaults(
 }
 
 // injectFault returns the write downtime and the next primary, once the product is ready for another fault.
-func (l *lab) injectFault(
-	ctx context.Context, p product, w *fleet.Clients, f fault, primary *fleet.Host,
-) (downtime time.Duration, next *fleet.Host, err error) {
+func (l *moveLab) injectFault(
+	ctx context.Context, p product, w *lab.Clients, f fault, primary *lab.Host,
+) (downtime time.Duration, next *lab.Host, err error) {
 	next = l.hosts[1-slices.Index(l.hosts, primary)]
 	began := time.Now()
 	switch f {
@@ -127,12 +127,12 @@ func (l *lab) injectFault(
 		next = primary // It was restarted in place.
 	}
 	if f == lostHost {
-		if err := errors.Join(primary.Machine().PowerOn(), os.RemoveAll(primary.Path(fleet.RunDir)),
+		if err := errors.Join(primary.Machine().PowerOn(), os.RemoveAll(primary.Path(lab.RunDir)),
 			l.systemctl(ctx, "enable --now "+p.unit, primary)); err != nil {
 			return 0, nil, err
 		}
 	}
-	if err := poll.Until(ctx, stepTimeout, func() error { return checkSynchronous(ctx, next) }); err != nil {
+	if err := testenv.Poll(ctx, stepTimeout, func() error { return checkSynchronous(ctx, next) }); err != nil {
 		return 0, nil, err
 	}
 	if p.unit == "patroni" { // The witness has no event for this promotion, which must follow those that it has.

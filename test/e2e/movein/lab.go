@@ -13,55 +13,56 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/patroni"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/postgrestest"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 //go:embed testdata/commands.sh
 var commandsScript string
 
 const (
-	pairName = fleet.PairName
+	pairName = lab.PairName
 	// stepTimeout bounds one script or wait, on a busy machine.
 	stepTimeout = 2 * time.Minute
 )
 
-// lab is a witness, the hosts db1, db2 and so on, and an administrator's machine from which scripts reach them by ssh.
-type lab struct {
-	*fleet.Lab
-	hosts []*fleet.Host
-	admin fleet.Machine
+// moveLab is a witness, the hosts db1, db2 and so on, and an administrator's machine from which scripts reach them by ssh.
+type moveLab struct {
+	*lab.Lab
+	hosts []*lab.Host
+	admin lab.Machine
 	bin   string // PostgreSQL's binaries
 	env   []string
 
-	cluster  patroni.Cluster
+	cluster  lab.Patroni
 	stopEtcd context.CancelFunc
 }
 
-// newLab starts the witness. Nothing runs on the hosts yet. programs is as in [fleet.Options].
-func newLab(ctx context.Context, programs string, members int) (*lab, error) {
-	spec := fleet.Spec{Options: fleet.Options{Engine: "postgres", Namespaces: true, Programs: programs}, Unmanaged: true}
+// newLab starts the witness. Nothing runs on the hosts yet. programs is as in [moveLab.Options].
+func newLab(ctx context.Context, programs string, members int) (*moveLab, error) {
+	spec := lab.Spec{Options: lab.Options{Engine: "postgres", Namespaces: true, Programs: programs}, Unmanaged: true}
 	for i := range members {
-		spec.Hosts = append(spec.Hosts, fleet.HostSpec{Name: fmt.Sprint("db", i+1)})
+		spec.Hosts = append(spec.Hosts, lab.HostSpec{Name: fmt.Sprint("db", i+1)})
 	}
-	f, err := fleet.StartLab(ctx, spec)
+	f, err := lab.StartLab(ctx, spec)
 	if err != nil {
 		return nil, err
 	}
-	l := &lab{Lab: f, hosts: f.Pair.AllHosts(), cluster: patroni.Cluster{Lab: f}}
+	l := &moveLab{Lab: f, hosts: f.Pair.AllHosts(), cluster: lab.Patroni{Lab: f}}
 	if err := errors.Join(l.addAdmin(cmp.Or(programs, l.path("bin"))), l.prepareHosts()); err != nil {
 		return nil, errors.Join(err, l.Finish())
 	}
 	return l, nil
 }
 
-func (l *lab) path(names ...string) string { return filepath.Join(l.Dir(), filepath.Join(names...)) }
+func (l *moveLab) path(names ...string) string {
+	return filepath.Join(l.Dir(), filepath.Join(names...))
+}
 
-func dataDir(h *fleet.Host) string { return filepath.Join(h.Path(fleet.DataDir), "data") }
+func dataDir(h *lab.Host) string { return filepath.Join(h.Path(lab.DataDir), "data") }
 
-func (l *lab) addAdmin(programs string) (err error) {
+func (l *moveLab) addAdmin(programs string) (err error) {
 	if l.bin, err = postgrestest.Binaries(); err != nil {
 		return err
 	}
@@ -81,14 +82,14 @@ func (l *lab) addAdmin(programs string) (err error) {
 	return err
 }
 
-func (l *lab) prepareHosts() error {
+func (l *moveLab) prepareHosts() error {
 	names := []byte("127.0.0.1 localhost\n")
 	for _, h := range l.hosts {
 		l.WatchLog(h.Name, l.path(h.Name, "witness-agent.log"))
 		names = fmt.Appendf(names, "%s %s\n", h.Machine().Address(), h.Name)
 		home := l.path(h.Name, "home")
 		environment := fmt.Appendf(nil, "export NAMESPACE=%s DATA=%s PGHOST=%s HOME=%s XDG_RUNTIME_DIR=%[4]s\n",
-			h.Machine().Namespace(), dataDir(h), h.Path(fleet.SocketDir), home)
+			h.Machine().Namespace(), dataDir(h), h.Path(lab.SocketDir), home)
 		if err := errors.Join(postgrestest.OwnDir(home, postgrestest.OSUser()), l.configureAgent(h),
 			os.WriteFile(l.path(h.Name, "environment"), environment, 0o644)); err != nil {
 			return err
@@ -98,7 +99,7 @@ func (l *lab) prepareHosts() error {
 }
 
 // configureAgent writes what setup would, but with the lab's paths instead of /etc and /var.
-func (l *lab) configureAgent(h *fleet.Host) error {
+func (l *moveLab) configureAgent(h *lab.Host) error {
 	if err := h.Configure(h.Name); err != nil {
 		return err
 	}
@@ -112,7 +113,7 @@ func (l *lab) configureAgent(h *fleet.Host) error {
 }
 
 // output runs a script on the administrator's machine, up to its first failure.
-func (l *lab) output(ctx context.Context, script string) (string, error) {
+func (l *moveLab) output(ctx context.Context, script string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", script)
@@ -125,13 +126,13 @@ func (l *lab) output(ctx context.Context, script string) (string, error) {
 	return out.String(), nil
 }
 
-func (l *lab) run(ctx context.Context, script string) error {
+func (l *moveLab) run(ctx context.Context, script string) error {
 	_, err := l.output(ctx, script)
 	return err
 }
 
 // systemctl runs systemctl on each host.
-func (l *lab) systemctl(ctx context.Context, args string, hosts ...*fleet.Host) error {
+func (l *moveLab) systemctl(ctx context.Context, args string, hosts ...*lab.Host) error {
 	for _, h := range hosts {
 		if err := l.run(ctx, "ssh "+h.Name+" systemctl "+args); err != nil {
 			return err
@@ -141,15 +142,15 @@ func (l *lab) systemctl(ctx context.Context, args string, hosts ...*fleet.Host) 
 }
 
 // readLogs returns the end of each service's log.
-func (l *lab) readLogs(ctx context.Context) string {
+func (l *moveLab) readLogs(ctx context.Context) string {
 	out, _ := l.output(context.WithoutCancel(ctx), "tail -n 25 db*/*.log")
 	return out
 }
 
 // startWriter starts a client that commits on whichever of the first two hosts accepts writes. db1 must be the primary.
-func (l *lab) startWriter(ctx context.Context) (*fleet.Clients, error) {
+func (l *moveLab) startWriter(ctx context.Context) (*lab.Clients, error) {
 	to := []string{l.hosts[0].Database, l.hosts[1].Database}
-	w, err := l.Pair.Run(ctx, l.hosts[0], []*fleet.Client{{Plain: true, To: to, Name: fleet.BothDatabases}})
+	w, err := l.Pair.Run(ctx, l.hosts[0], []*lab.Client{{Plain: true, To: to, Name: lab.BothDatabases}})
 	if err != nil {
 		return nil, err
 	}
@@ -161,8 +162,8 @@ func (l *lab) startWriter(ctx context.Context) (*fleet.Clients, error) {
 }
 
 // awaitCommit returns a commit that was sent after since.
-func awaitCommit(ctx context.Context, w *fleet.Clients, since time.Time) (last fleet.Answer, err error) {
-	err = poll.Until(ctx, stepTimeout, func() error {
+func awaitCommit(ctx context.Context, w *lab.Clients, since time.Time) (last lab.Answer, err error) {
+	err = testenv.Poll(ctx, stepTimeout, func() error {
 		if all := w.Answers(); len(all) > 0 && all[len(all)-1].Sent.After(since) {
 			last = all[len(all)-1]
 			return nil
@@ -172,11 +173,11 @@ func awaitCommit(ctx context.Context, w *fleet.Clients, since time.Time) (last f
 	return last, err
 }
 
-func checkSynchronous(ctx context.Context, primary *fleet.Host) error {
+func checkSynchronous(ctx context.Context, primary *lab.Host) error {
 	return primary.CheckSQL(ctx, "select count(*) from pg_stat_replication where sync_state = 'sync'", "1")
 }
 
-func (l *lab) awaitArmed(ctx context.Context) error {
+func (l *moveLab) awaitArmed(ctx context.Context) error {
 	_, err := l.WaitArmed(ctx, stepTimeout, pairName)
 	return err
 }

@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 func main() {
@@ -24,7 +24,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "-runs and -seconds must be positive, and -throughput needs at least 2 runs")
 		os.Exit(2)
 	}
-	compare := func(ctx context.Context, l *lab) error {
+	compare := func(ctx context.Context, l *moveLab) error {
 		if *throughput {
 			return l.compareThroughput(ctx, *runs, *seconds)
 		}
@@ -36,7 +36,7 @@ func main() {
 }
 
 // measure runs a comparison on a new Patroni cluster of two members.
-func measure(ctx context.Context, programs string, compare func(context.Context, *lab) error) error {
+func measure(ctx context.Context, programs string, compare func(context.Context, *moveLab) error) error {
 	l, err := newLab(ctx, programs, 2)
 	if err != nil {
 		return err

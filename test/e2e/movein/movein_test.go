@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres"
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 var binaries = flag.String("binaries", "", "`directory` with this module's binaries (default: build them)")
@@ -23,7 +23,7 @@ const maxPause = 500 * time.Millisecond
 
 // testLab is a lab whose failures end a test.
 type testLab struct {
-	*lab
+	*moveLab
 	t *testing.T
 }
 
@@ -62,7 +62,7 @@ func (l testLab) mustFollow(heading string) {
 	l.t.Log(out)
 }
 
-func (l testLab) mustWrite() *fleet.Clients {
+func (l testLab) mustWrite() *lab.Clients {
 	l.t.Helper()
 	w, err := l.startWriter(l.t.Context())
 	must(l.t, err)
@@ -73,7 +73,7 @@ func (l testLab) mustWrite() *fleet.Clients {
 // awaitOutput repeats a script until its output has want, however that is wrapped.
 func (l testLab) awaitOutput(script, want string) {
 	l.t.Helper()
-	must(l.t, poll.Until(l.t.Context(), stepTimeout, func() error {
+	must(l.t, testenv.Poll(l.t.Context(), stepTimeout, func() error {
 		if out, _ := l.output(l.t.Context(), script); !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
 			return fmt.Errorf("%s: got %s, want %q", script, out, want)
 		}
@@ -82,7 +82,7 @@ func (l testLab) awaitOutput(script, want string) {
 }
 
 // checkUndisturbed fails if work restarts one of the servers, replaces any host's data or interrupts the writer.
-func (l testLab) checkUndisturbed(w *fleet.Clients, servers []*fleet.Host, work func()) {
+func (l testLab) checkUndisturbed(w *lab.Clients, servers []*lab.Host, work func()) {
 	l.t.Helper()
 	var lines []string
 	for _, h := range l.hosts {
@@ -105,7 +105,7 @@ func (l testLab) checkUndisturbed(w *fleet.Clients, servers []*fleet.Host, work 
 }
 
 // mustSurvive injects the faults, beginning with db1 as the primary.
-func (l testLab) mustSurvive(p product, w *fleet.Clients, list ...fault) {
+func (l testLab) mustSurvive(p product, w *lab.Clients, list ...fault) {
 	l.t.Helper()
 	primary := l.hosts[0]
 	for _, f := range list {
@@ -148,7 +148,7 @@ func TestMoveInAndBack(t *testing.T) {
 			streaming := func() error {
 				return l.hosts[0].CheckSQL(ctx, "select count(*) from pg_stat_replication where state = 'streaming'", fmt.Sprint(c.members-1))
 			}
-			must(t, poll.Until(ctx, stepTimeout, streaming))
+			must(t, testenv.Poll(ctx, stepTimeout, streaming))
 
 			l.checkUndisturbed(w, l.hosts[:1], func() {
 				l.mustFollow("Go back to Patroni")
@@ -156,7 +156,7 @@ func TestMoveInAndBack(t *testing.T) {
 				must(t, err)
 				l.mustFollow("Resume Patroni")
 				must(t, l.awaitPatroni(ctx))
-				must(t, poll.Until(ctx, stepTimeout, streaming))
+				must(t, testenv.Poll(ctx, stepTimeout, streaming))
 				must(t, checkSynchronous(ctx, l.hosts[0]))
 			})
 			if c.members == 2 { // With three, Patroni may choose a host that the writer does not know.
@@ -175,10 +175,10 @@ func (l testLab) checkDiscovery() {
 	for _, h := range l.hosts {
 		config := ""
 		if h.Made.Outside {
-			config = h.Path(fleet.ConfigDir) + "/postgresql.conf"
+			config = h.Path(lab.ConfigDir) + "/postgresql.conf"
 		}
 		if !slices.ContainsFunc(found, func(c postgres.Config) bool {
-			return c.DataDir == dataDir(h) && c.ConfigFile == config && c.Listen == "0.0.0.0:5432" && c.SocketDir == h.Path(fleet.SocketDir)
+			return c.DataDir == dataDir(h) && c.ConfigFile == config && c.Listen == "0.0.0.0:5432" && c.SocketDir == h.Path(lab.SocketDir)
 		}) {
 			l.t.Errorf("the server of %s is not among %+v", h.Name, found)
 		}

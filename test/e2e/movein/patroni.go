@@ -7,33 +7,32 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/manual"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // startPatroni creates a cluster of all hosts, with db1 as its leader.
-func (l *lab) startPatroni(ctx context.Context) error {
+func (l *moveLab) startPatroni(ctx context.Context) error {
 	if err := l.run(ctx, "type etcd patroni"); err != nil {
 		return err
 	}
 	ctx, l.stopEtcd = context.WithCancel(ctx)
-	return l.cluster.Start(ctx, func(ctx context.Context, h *fleet.Host) error {
+	return l.cluster.Start(ctx, func(ctx context.Context, h *lab.Host) error {
 		return l.systemctl(ctx, "enable --now patroni", h)
 	})
 }
 
-func (l *lab) awaitPatroni(ctx context.Context) error {
+func (l *moveLab) awaitPatroni(ctx context.Context) error {
 	_, err := l.cluster.AwaitReady(ctx)
 	return err
 }
 
 // runManual runs the commands below these headings of the manual, in one shell.
-func (l *lab) runManual(ctx context.Context, headings ...string) (string, error) {
+func (l *moveLab) runManual(ctx context.Context, headings ...string) (string, error) {
 	module, err := exec.CommandContext(ctx, "go", "env", "GOMOD").Output()
 	if err != nil {
 		return "", fmt.Errorf("find the module: %w", err)
 	}
-	page, err := manual.Read(filepath.Join(filepath.Dir(string(module)), "docs/getting-started/from-patroni.md"))
+	page, err := lab.ReadManual(filepath.Join(filepath.Dir(string(module)), "docs/getting-started/from-patroni.md"))
 	if err != nil {
 		return "", err
 	}
@@ -52,7 +51,7 @@ func (l *lab) runManual(ctx context.Context, headings ...string) (string, error)
 }
 
 // moveIn takes the cluster over from Patroni, and returns the commands' output.
-func (l *lab) moveIn(ctx context.Context) (string, error) {
+func (l *moveLab) moveIn(ctx context.Context) (string, error) {
 	steps := []string{"1. Stop Patroni", "2. Create the pair"}
 	if len(l.hosts) > 2 {
 		steps = append(steps, "3. Add further members")
@@ -61,7 +60,7 @@ func (l *lab) moveIn(ctx context.Context) (string, error) {
 }
 
 // retirePatroni moves in and stops etcd, which would only use the CPU.
-func (l *lab) retirePatroni(ctx context.Context) error {
+func (l *moveLab) retirePatroni(ctx context.Context) error {
 	defer l.stopEtcd()
 	_, err := l.moveIn(ctx)
 	return err

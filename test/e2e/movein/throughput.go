@@ -9,9 +9,9 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // benchScale, benchClients and benchRate are pgbench's options. Two cores sustain the rate, in transactions per second.
@@ -20,7 +20,7 @@ const benchScale, benchClients, benchRate = 10, 8, 500
 // compareThroughput prints what being armed costs, as CPU time for each transaction at a fixed rate. That varies much
 // less than the highest rate does. The same two server processes run every turn, in the order armed, plain, plain,
 // armed, so that neither their history nor a steady drift of the machine favors one side.
-func (l *lab) compareThroughput(ctx context.Context, runs, seconds int) error {
+func (l *moveLab) compareThroughput(ctx context.Context, runs, seconds int) error {
 	if err := l.retirePatroni(ctx); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (l *lab) compareThroughput(ctx context.Context, runs, seconds int) error {
 
 // setArmed starts the agents, or removes them and their fence rules. A paused pair needs no lease and stays
 // synchronous, so the servers keep running as they are.
-func (l *lab) setArmed(ctx context.Context, armed bool) error {
+func (l *moveLab) setArmed(ctx context.Context, armed bool) error {
 	if armed {
 		if err := errors.Join(l.systemctl(ctx, "enable --now witness-agent", l.hosts...),
 			l.run(ctx, "witnessctl pair resume "+pairName)); err != nil {
@@ -89,7 +89,7 @@ func (l *lab) setArmed(ctx context.Context, armed bool) error {
 	if err := l.run(ctx, "witnessctl pair pause "+pairName+" --reason benchmark"); err != nil {
 		return err
 	}
-	if err := poll.Until(ctx, stepTimeout, func() error {
+	if err := testenv.Poll(ctx, stepTimeout, func() error {
 		p, err := l.Get(ctx, pairName)
 		if err == nil && p.GetRight() != witnessv1.Right_RIGHT_SOLE {
 			return errors.New("the paused primary still needs a lease")
@@ -103,7 +103,7 @@ func (l *lab) setArmed(ctx context.Context, armed bool) error {
 }
 
 // runTurn returns the CPU time for each transaction, in µs. It fails if the turn did not measure what it should.
-func (l *lab) runTurn(ctx context.Context, armed bool, seconds int) (float64, error) {
+func (l *moveLab) runTurn(ctx context.Context, armed bool, seconds int) (float64, error) {
 	primary := l.hosts[0]
 	before, err := l.Get(ctx, pairName)
 	if err != nil {
@@ -132,7 +132,7 @@ func (l *lab) runTurn(ctx context.Context, armed bool, seconds int) (float64, er
 
 // measureCPU returns the CPU time of the whole machine during work, so that the kernel's packet filter counts too.
 // It leaves out the witness, which runs elsewhere in production.
-func (l *lab) measureCPU(work func() error) (time.Duration, error) {
+func (l *moveLab) measureCPU(work func() error) (time.Duration, error) {
 	began := time.Now()
 	before, errBefore := l.readExcludedCPU()
 	err := work()
@@ -142,7 +142,7 @@ func (l *lab) measureCPU(work func() error) (time.Duration, error) {
 
 // readExcludedCPU returns how long the CPUs were idle or ran the witness. The kernel measures idle time exactly, but
 // only samples busy time.
-func (l *lab) readExcludedCPU() (time.Duration, error) {
+func (l *moveLab) readExcludedCPU() (time.Duration, error) {
 	stat, err := os.ReadFile("/proc/stat")
 	if err != nil {
 		return 0, err
@@ -153,7 +153,7 @@ func (l *lab) readExcludedCPU() (time.Duration, error) {
 	}
 	sum := time.Duration(idle+ioWait) * 10 * time.Millisecond
 	for _, n := range l.Nodes {
-		own, _, err := fleet.CPUTime(n.Pid())
+		own, _, err := lab.CPUTime(n.Pid())
 		if err != nil {
 			return 0, err
 		}

@@ -6,15 +6,15 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/witnessd/witnessd/test/internal/sysvar"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // catalog is all settings of a server, sorted by name.
-type catalog []sysvar.Setting
+type catalog []lab.ServerSetting
 
 // substitute returns the fault to try instead of an unusable one.
 func (c catalog) substitute(f fault) (fault, bool) {
-	i := slices.IndexFunc(c, func(s sysvar.Setting) bool { return s.Name == f.name() })
+	i := slices.IndexFunc(c, func(s lab.ServerSetting) bool { return s.Name == f.name() })
 	if i < 0 {
 		return "", false
 	}

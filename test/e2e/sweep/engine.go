@@ -9,10 +9,10 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/lab"
 	"github.com/witnessd/witnessd/test/mariadbtest"
+	"github.com/witnessd/witnessd/test/postgrestest"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 // engine adapts a database engine to the sweep.
@@ -30,7 +30,7 @@ type engine interface {
 	// loneCommand returns the command that runs a server without an agent on dir/data.
 	loneCommand(dir, ip string, settings []fault) (*exec.Cmd, endpoint, error)
 	// hostEndpoint returns how to reach the server of a pair's host.
-	hostEndpoint(h *fleet.Host) endpoint
+	hostEndpoint(h *lab.Host) endpoint
 
 	// connect opens a session as in workload.Loop, and connectAdmin one that may change settings. They override only
 	// the settings under which a statement has another meaning or cannot be judged.

@@ -27,7 +27,7 @@ const (
 	dirUnreadable = "unreadable"
 )
 
-// How a step can fail. These are the file suffixes of agent/internal/emergency/faults.go.
+// How a step can fail. These are the file suffixes of agent/engine/supervisor/faults.go.
 const (
 	stepFail = "fail"
 	stepOnce = "once"

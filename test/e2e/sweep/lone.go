@@ -16,11 +16,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/sysvar"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 const (
@@ -56,7 +56,7 @@ func (l *loneServers) makeTemplate(ctx context.Context) (catalog, error) {
 	var settings catalog
 	err := l.withServer(ctx, dir, nil, func(server *loneServer, admin workload.Session) error {
 		var err error
-		settings, err = sysvar.Read(ctx, l.engine, admin.Query)
+		settings, err = lab.ReadServerSettings(ctx, l.engine, admin.Query)
 		err = errors.Join(err, l.db.install(ctx, admin))
 		admin.Close()
 		server.stop(syscall.SIGTERM)
@@ -103,7 +103,7 @@ func (l *loneServers) runTrial(ctx context.Context, t trial) result {
 func (l *loneServers) serveClient(ctx context.Context, at endpoint) error {
 	clients, timeout := l.newClients(time.Millisecond, map[string]endpoint{"lone": at}), scale(loneServeTimeout, l.slack)
 	clients.Start(ctx, "lone")
-	poll.True(ctx, timeout, func() bool { return len(clients.Ops()) >= loneTransactions })
+	testenv.Eventually(ctx, timeout, func() bool { return len(clients.Ops()) >= loneTransactions })
 	copies, err := clients.ReadCopies(ctx, timeout, "lone")
 	if r := check.Judge(&check.History{Engine: l.engine, First: 1, Ops: clients.Ops(), Copies: copies}); r.Err() != nil {
 		return errors.Join(err, clients.LastError(), r.Err())

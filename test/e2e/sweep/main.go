@@ -10,7 +10,7 @@
 // It needs root. See docs/internals/testing.md.
 //
 // Up to 48 values share a trial, and a failing batch is bisected. Another seed mixes them differently. Constant and
-// session-only settings are left out, as are those that test/internal/sysvar names. A value that breaks a server even
+// session-only settings are left out, as are those that test/lab names. A value that breaks a server even
 // without an agent is listed as unusable. The list in not-ready.txt is incomplete, so a fault that it lacks makes the
 // sweep inconclusive. A run needs up to 5 GB of memory for its files.
 package main
@@ -24,8 +24,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 // The parts of a sweep.
@@ -104,7 +104,7 @@ func run(ctx context.Context) (report.Verdict, error) {
 			return report.Failed, err
 		}
 		defer os.RemoveAll(o.programs) //nolint:errcheck // a temporary directory
-		err = fleet.Build(ctx, o.programs, "-tags=faultinject", "./cmd/witnessd", "./cmd/witnessctl", "./cmd/witness-agent")
+		err = lab.Build(ctx, o.programs, "-tags=faultinject", "./cmd/witnessd", "./cmd/witnessctl", "./cmd/witness-agent")
 		if err := errors.Join(err, os.Chmod(o.programs, 0o755)); err != nil {
 			return report.Failed, err
 		}

@@ -13,10 +13,9 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/sysvar"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/lab"
 	"github.com/witnessd/witnessd/test/mariadbtest"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 type mariadb struct{ base string }
@@ -46,7 +45,7 @@ func (mariadb) setLive(ctx context.Context, admin workload.Session, settings []f
 		if f.name() == "innodb_max_purge_lag_wait" {
 			continue // Setting it changes nothing: the statement waits for the purge, which a busy table never finishes.
 		}
-		_, err := admin.Query(ctx, fmt.Sprintf("SET GLOBAL `%s` = %s", f.name(), sysvar.Literal(f.value())))
+		_, err := admin.Query(ctx, fmt.Sprintf("SET GLOBAL `%s` = %s", f.name(), lab.SettingLiteral(f.value())))
 		if _, refused := errors.AsType[*mysql.MySQLError](err); err != nil && !refused {
 			return fmt.Errorf("set %s: %w", f.name(), err)
 		}
@@ -63,7 +62,7 @@ func (m mariadb) loneCommand(dir, ip string, settings []fault) (*exec.Cmd, endpo
 	return cmd, endpoint{dial: dialer("tcp", net.JoinHostPort(ip, "3306")), socket: socket}, err
 }
 
-func (mariadb) hostEndpoint(h *fleet.Host) endpoint {
+func (mariadb) hostEndpoint(h *lab.Host) endpoint {
 	return endpoint{dial: h.Dial, socket: h.MariaDBSocket()}
 }
 

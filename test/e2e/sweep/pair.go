@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 const (
@@ -44,19 +44,19 @@ func scale(d time.Duration, slack float64) time.Duration { return time.Duration(
 type pairRun struct {
 	*pairs
 	trial   trial
-	pair    *fleet.Pair
+	pair    *lab.Pair
 	clients *workload.Loop
 	history check.History
 	evidence
 
 	state           *witnessv1.Pair // from the last poll
-	primary, mirror *fleet.Host
+	primary, mirror *lab.Host
 	// healthySince is when the primary last had a reason to acknowledge nothing. It is zero while it has one.
 	healthySince time.Time
 	// primaryRun identifies the server process that must keep running.
 	primaryRun string
 	// damaged is a host whose database cannot be expected to keep running.
-	damaged *fleet.Host
+	damaged *lab.Host
 }
 
 // poll waits for a moment, reads the pair's state and checks that a healthy primary is still serving.
@@ -142,7 +142,7 @@ func (r *pairRun) awaitReady(ctx context.Context, hold time.Duration) bool {
 	for r.poll(ctx); r.err == nil; r.poll(ctx) {
 		now := time.Now()
 		r.recordStatus()
-		ready := fleet.Armed(r.state)
+		ready := lab.Armed(r.state)
 		readySince = holdsSince(readySince, ready, now)
 		namedSince = holdsSince(namedSince, !ready && len(mentionedFaults(r.trial.Faults, r.blockers)) > 0, now)
 		switch {

@@ -15,9 +15,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/postgrestest"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 type postgres struct{ bin string }
@@ -77,7 +77,7 @@ func (p postgres) loneCommand(dir, ip string, settings []fault) (*exec.Cmd, endp
 	return cmd, endpoint{dial: dialer("tcp", net.JoinHostPort(ip, "5432"))}, err
 }
 
-func (postgres) hostEndpoint(h *fleet.Host) endpoint { return endpoint{dial: h.Dial} }
+func (postgres) hostEndpoint(h *lab.Host) endpoint { return endpoint{dial: h.Dial} }
 
 func (p postgres) connectAdmin(ctx context.Context, to endpoint) (workload.Session, error) {
 	return p.connect(ctx, to, true)

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 // logDir returns where the logs of a failed trial are saved.

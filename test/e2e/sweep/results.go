@@ -6,8 +6,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 type outcome string

@@ -17,8 +17,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // The sweep gives servers absurd settings, so it runs in namespaces of its own: no traffic can leave them, and all
@@ -116,6 +116,6 @@ func sandboxProcesses() []int {
 
 // residentBytes returns 0 for a process that has exited.
 func residentBytes(pid int) int64 {
-	resident, _, _ := fleet.Memory(pid)
+	resident, _, _ := lab.Memory(pid)
 	return int64(resident)
 }

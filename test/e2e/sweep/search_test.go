@@ -12,20 +12,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/report"
-	"github.com/witnessd/witnessd/test/internal/sysvar"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 func testCatalog() catalog {
 	c := catalog{
 		{Name: "level", Choices: []string{"a", "b", "c", "d", "e", "f", "g"}},
-		{Name: "path", Excluded: sysvar.ExcludedText},
+		{Name: "path", Excluded: lab.ExcludedText},
 		{Name: "memory", Min: "16", Max: "1000000", Current: "128"},
 		{Name: "timeout", Min: "0", Max: "60", Current: "0"},
 		{Name: "slave_parallel_threads", Min: "0", Max: "16383", Current: "4"},
 	}
 	for i := range 20 {
-		c = append(c, sysvar.Setting{Name: fmt.Sprint("flag", i), Choices: []string{"on", "off"}})
+		c = append(c, lab.ServerSetting{Name: fmt.Sprint("flag", i), Choices: []string{"on", "off"}})
 	}
 	return c
 }

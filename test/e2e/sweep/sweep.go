@@ -13,8 +13,8 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 // What -sample tries: values in one batch, and trials of directories and of steps.
@@ -56,7 +56,7 @@ func runSweep(ctx context.Context, o options, programs string) (verdict report.V
 	if s.catalog, err = s.lone.makeTemplate(ctx); err != nil {
 		return report.Failed, err
 	}
-	f, err := fleet.Start(ctx, fleet.Options{Engine: o.engine, Nodes: 1, Namespaces: true, Programs: programs})
+	f, err := lab.Start(ctx, lab.Options{Engine: o.engine, Nodes: 1, Namespaces: true, Programs: programs})
 	if err != nil {
 		return report.Failed, err
 	}

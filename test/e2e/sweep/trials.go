@@ -13,15 +13,15 @@ import (
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // pairs runs trials, each on a new pair, all under one witness.
 type pairs struct {
 	options
-	fleet    *fleet.Fleet
+	fleet    *lab.Fleet
 	admin    witnessv1.AdminServiceClient
 	template string
 	count    atomic.Int32
@@ -56,7 +56,7 @@ func (p *pairs) runTrial(ctx context.Context, t trial) result {
 
 // startPair creates a pair, with the trial's settings in its configuration files, and starts the client.
 func (p *pairs) startPair(ctx context.Context, t trial) (*pairRun, error) {
-	made := fleet.Setup{Template: p.template, Separate: true, Outside: p.engine == "postgres"}
+	made := lab.Setup{Template: p.template, Separate: true, Outside: p.engine == "postgres"}
 	for i := range made.Lines {
 		made.Lines[i] = p.db.configLines(nil)
 		if t.kind() == kindSetting && t.On.includes(i) {
@@ -64,9 +64,9 @@ func (p *pairs) startPair(ctx context.Context, t trial) (*pairRun, error) {
 		}
 	}
 	if t.kind() == kindDirectory {
-		made.OwnDisk = fleet.Directory(t.Faults[0].name())
-		if !slices.Contains(fleet.Directories(), made.OwnDisk) {
-			return nil, fmt.Errorf("directory %q must be one of %v", made.OwnDisk, fleet.Directories())
+		made.OwnDisk = lab.Directory(t.Faults[0].name())
+		if !slices.Contains(lab.Directories(), made.OwnDisk) {
+			return nil, fmt.Errorf("directory %q must be one of %v", made.OwnDisk, lab.Directories())
 		}
 	}
 	pair, err := p.fleet.AddPair(ctx, fmt.Sprintf("p%d", p.count.Add(1)), made)
@@ -87,8 +87,8 @@ func (p *pairs) startPair(ctx context.Context, t trial) (*pairRun, error) {
 }
 
 // faultyHosts returns the hosts that get the trial's faults.
-func (r *pairRun) faultyHosts() []*fleet.Host {
-	var hosts []*fleet.Host
+func (r *pairRun) faultyHosts() []*lab.Host {
+	var hosts []*lab.Host
 	for i, h := range r.pair.Hosts {
 		if r.trial.On.includes(i) {
 			hosts = append(hosts, h)
@@ -116,7 +116,7 @@ func (r *pairRun) trySettings(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		for _, h := range r.faultyHosts() {
-			err := poll.Until(ctx, timeout, func() error { // it may meet a restart or a terminated session
+			err := testenv.Poll(ctx, timeout, func() error { // it may meet a restart or a terminated session
 				admin, err := r.db.connectAdmin(ctx, r.db.hostEndpoint(h))
 				if err != nil {
 					return err
@@ -136,7 +136,7 @@ func (r *pairRun) trySettings(ctx context.Context) {
 // directoryTrials returns every directory with every fault on either host.
 func directoryTrials() []trial {
 	var trials []trial
-	for _, dir := range fleet.Directories() {
+	for _, dir := range lab.Directories() {
 		for _, condition := range []string{dirFull, dirReadOnly, dirUnreadable} {
 			for _, on := range []placement{onPrimary, onMirror} {
 				trials = append(trials, trial{Faults: []fault{newFault(kindDirectory, string(dir), condition)}, On: on})
@@ -153,7 +153,7 @@ func (r *pairRun) tryDirectory(ctx context.Context) {
 	}
 	f := r.trial.Faults[0]
 	for _, h := range r.faultyHosts() {
-		if dir := fleet.Directory(f.name()); dir == fleet.DataDir || dir == fleet.WALDir {
+		if dir := lab.Directory(f.name()); dir == lab.DataDir || dir == lab.WALDir {
 			r.damaged = h
 		}
 		switch f.value() {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/check"
 )
 
 // evidence is what was observed in one trial on a pair.

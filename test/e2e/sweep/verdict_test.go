@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/check"
 )
 
 func TestJudge(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestBarman restores a backup with WAL that was streamed across two failovers.
@@ -19,7 +19,7 @@ func TestBarman(t *testing.T) {
 	need.Program(t, "barman")
 	s := startSite(t, false)
 	const heading = "Stream WAL to Barman"
-	s.configureAgents(func(*fleet.Host) string { return s.readKeys(heading) })
+	s.configureAgents(func(*lab.Host) string { return s.readKeys(heading) })
 	a, b := s.awaitRoles()
 	s.Ctl("pair configure sales --set wal_keep_size=0")
 	s.AwaitReport("backup_slot_behind", true)
@@ -74,7 +74,7 @@ func TestBarman(t *testing.T) {
 const barmanSlot = " from pg_replication_slots where slot_name = 'barman'"
 
 // startReceiver does what "barman cron" does, but with a process that ends with the test.
-func (s *site) startReceiver(primary *fleet.Host) (stop func()) {
+func (s *site) startReceiver(primary *lab.Host) (stop func()) {
 	var output strings.Builder
 	cmd := s.command(primary, "barman receive-wal sales")
 	cmd.Stdout, cmd.Stderr = &output, &output
@@ -90,6 +90,6 @@ func (s *site) startReceiver(primary *fleet.Host) (stop func()) {
 }
 
 // awaitArchived waits until Barman has stored all WAL that the primary has written so far.
-func (s *site) awaitArchived(primary *fleet.Host) {
+func (s *site) awaitArchived(primary *lab.Host) {
 	s.runScript(primary, "barman switch-wal sales --force --archive --archive-timeout 120")
 }

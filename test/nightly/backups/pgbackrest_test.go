@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 func TestPgBackRest(t *testing.T) {
@@ -77,10 +77,10 @@ func (s *site) setUpBackRest() {
 }
 
 // configureBackRest writes a host's pgbackrest.conf, and returns the keys for its agent.
-func (s *site) configureBackRest(h *fleet.Host) string {
+func (s *site) configureBackRest(h *lab.Host) string {
 	text := s.readBlock("Set up pgBackRest", "ini", "/mnt/backups", s.dir+"/repo", "/var/lib/postgresql/15/main", dataDir(h))
 	text += fmt.Sprintf("\npg1-port=%s\npg1-socket-path=%[2]s\nlock-path=%[2]s\nspool-path=%[2]s\n"+
-		"log-level-file=off\ncompress-type=lz4\n", portOf(h), h.Path(fleet.SocketDir))
+		"log-level-file=off\ncompress-type=lz4\n", portOf(h), h.Path(lab.SocketDir))
 	s.Check(os.WriteFile(s.backRestConfig(h), []byte(text), 0o644))
 	return s.readKeys("Clone from a backup") + "\nenvironment: {PGBACKREST_CONFIG: " + s.backRestConfig(h) + "}"
 }
@@ -95,7 +95,7 @@ func (s *site) runSchedule(want int) {
 	}
 }
 
-func (s *site) checkRestored(h *fleet.Host) {
+func (s *site) checkRestored(h *lab.Host) {
 	s.Helper()
 	if label := s.runScript(h, "cat "+dataDir(h)+"/backup_label.old"); !strings.Contains(label, "pgBackRest") {
 		s.Fatalf("%s was not cloned from the backup: %s", h.Name, label)
@@ -108,6 +108,6 @@ func (s *site) addReplica() {
 	s.Check(errors.Join(h.AddEngineConfig(s.configureBackRest(h)), h.Start()))
 	s.RetryCtl("replica add sales --host replica=db --wait")
 	s.checkRestored(h)
-	reclone(s.Lab, h)
+	reclone(s.GuideLab, h)
 	s.checkRestored(h)
 }

@@ -5,9 +5,8 @@ package backups
 import (
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/lab"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 func TestReclone(t *testing.T) {
@@ -16,7 +15,7 @@ func TestReclone(t *testing.T) {
 }
 
 func testReclone(t *testing.T, engine string) {
-	l := lab.Start(t, engine, fleet.Spec{})
+	l := lab.StartGuide(t, engine, lab.Spec{})
 	primary, mirror := l.Pair.Hosts[0], l.Pair.Hosts[1]
 	l.StartWriters()
 	l.AwaitWrites(primary)
@@ -27,7 +26,7 @@ func testReclone(t *testing.T, engine string) {
 	l.AwaitReport("saved_data", false)
 }
 
-func reclone(l *lab.Lab, h *fleet.Host) {
+func reclone(l *lab.GuideLab, h *lab.Host) {
 	before, err := h.CopyID()
 	l.Check(err)
 	l.Log(l.Ctl("pair reclone sales " + h.Name))

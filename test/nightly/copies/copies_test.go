@@ -13,42 +13,41 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/lab"
+	"github.com/witnessd/witnessd/test/lab"
 	"github.com/witnessd/witnessd/test/mariadbtest"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // runRecipe runs a section of the guide, with pairs of old and new text replaced.
-func runRecipe(l *lab.Lab, heading string, replace ...string) (string, error) {
-	script := strings.NewReplacer(replace...).Replace(lab.Block(l.T, "check-copies.md", heading, "sh"))
+func runRecipe(l *lab.GuideLab, heading string, replace ...string) (string, error) {
+	script := strings.NewReplacer(replace...).Replace(lab.GuideBlock(l.T, "check-copies.md", heading, "sh"))
 	out, err := exec.CommandContext(l.Context(), "bash", "-ec", script).CombinedOutput()
 	return strings.TrimSpace(string(out)), err
 }
 
 // repeatWhileReady repeats a check for longer than an agent needs to report a warning. The pair must stay ready.
-func repeatWhileReady(l *lab.Lab, check func()) {
+func repeatWhileReady(l *lab.GuideLab, check func()) {
 	l.Helper()
 	for began := time.Now(); time.Since(began) < 15*time.Second; {
 		check()
-		l.Ctl("pair explain " + fleet.PairName + " --exit-code")
+		l.Ctl("pair explain " + lab.PairName + " --exit-code")
 	}
 }
 
 func TestAmcheck(t *testing.T) {
 	need.Root(t, "acting as the database's user")
 	bin := postgrestest.Require(t)
-	l := lab.Start(t, "postgres", fleet.Spec{})
+	l := lab.StartGuide(t, "postgres", lab.Spec{})
 	primary, mirror := l.Pair.Hosts[0], l.Pair.Hosts[1]
 	l.Query(primary, "create table big as select n, md5(n::text) from generate_series(1, 200000) n; "+
 		"alter table big add primary key (n)")
 	l.StartWriters()
-	amcheck := func(h *fleet.Host) (string, error) {
+	amcheck := func(h *lab.Host) (string, error) {
 		_, port, _ := net.SplitHostPort(h.Database)
-		return runRecipe(l, map[*fleet.Host]string{primary: "PostgreSQL", mirror: "On a standby"}[h], "pg_amcheck", fmt.Sprintf(
+		return runRecipe(l, map[*lab.Host]string{primary: "PostgreSQL", mirror: "On a standby"}[h], "pg_amcheck", fmt.Sprintf(
 			"setpriv --reuid %[1]s --regid %[1]s --clear-groups %s/pg_amcheck -h %s -p %s",
-			postgrestest.OSUser(), bin, h.Path(fleet.SocketDir), port))
+			postgrestest.OSUser(), bin, h.Path(lab.SocketDir), port))
 	}
 	repeatWhileReady(l, func() {
 		for _, h := range l.Pair.Hosts {
@@ -79,9 +78,9 @@ func TestAmcheck(t *testing.T) {
 func TestTableChecksum(t *testing.T) {
 	mariadbtest.Require(t)
 	need.Program(t, "pt-table-checksum")
-	l := lab.Start(t, "mariadb", fleet.Spec{})
+	l := lab.StartGuide(t, "mariadb", lab.Spec{})
 	primary, mirror := l.Pair.Hosts[0], l.Pair.Hosts[1]
-	execute := func(h *fleet.Host, sql string) {
+	execute := func(h *lab.Host, sql string) {
 		out, err := exec.CommandContext(t.Context(), "mariadb", "--socket", h.MariaDBSocket(), "-e", sql).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", sql, err, out)

@@ -14,23 +14,22 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/lab"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 const guide = "logical-replication.md"
 
 // consumers is a pair with a subscriber and pg_recvlogical.
 type consumers struct {
-	*lab.Lab
+	*lab.GuideLab
 	bin string // PostgreSQL's binaries
 	dir string // the subscriber's data and socket, and pg_recvlogical's output
 }
 
 // startConsumers connects both consumers as the guide does. The first host is the primary.
-func startConsumers(l *lab.Lab, bin string, hosts ...*fleet.Host) *consumers {
-	c := &consumers{Lab: l, bin: bin, dir: filepath.Join(l.Fleet.Dir(), "consumers")}
+func startConsumers(l *lab.GuideLab, bin string, hosts ...*lab.Host) *consumers {
+	c := &consumers{GuideLab: l, bin: bin, dir: filepath.Join(l.Fleet.Dir(), "consumers")}
 	var names, ports []string
 	for _, h := range hosts {
 		name, port, err := net.SplitHostPort(h.Database)
@@ -47,11 +46,11 @@ func startConsumers(l *lab.Lab, bin string, hosts ...*fleet.Host) *consumers {
 	c.Check(os.WriteFile(c.dir+"/data/pg_hba.conf", []byte("local all all trust\n"), 0o600))
 	c.startProgram("postgres -D data -k $PWD -c listen_addresses= -c fsync=off -c wal_retrieve_retry_interval=500ms")
 	c.Await("the subscriber runs", func() error { _, err := c.querySubscriber(table); return err })
-	_, err := c.querySubscriber(local.Replace(lab.Block(c.T, guide, "Connect a subscriber", "sql")))
+	_, err := c.querySubscriber(local.Replace(lab.GuideBlock(c.T, guide, "Connect a subscriber", "sql")))
 	c.Check(err)
 
-	c.Query(hosts[0], lab.Block(c.T, guide, "Connect a CDC client", "sql"))
-	c.startProgram(local.Replace(lab.Block(c.T, guide, "Connect a CDC client", "sh")))
+	c.Query(hosts[0], lab.GuideBlock(c.T, guide, "Connect a CDC client", "sql"))
+	c.startProgram(local.Replace(lab.GuideBlock(c.T, guide, "Connect a CDC client", "sh")))
 	return c
 }
 
@@ -102,7 +101,7 @@ func (c *consumers) readRows() map[string]map[int64]bool {
 }
 
 // awaitRows waits until both consumers have every row that the primary has now.
-func (c *consumers) awaitRows(primary *fleet.Host) {
+func (c *consumers) awaitRows(primary *lab.Host) {
 	c.Helper()
 	want, err := primary.Rows(c.Context())
 	c.Check(err)
@@ -119,7 +118,7 @@ func (c *consumers) awaitRows(primary *fleet.Host) {
 }
 
 // checkSameRows fails unless both consumers end up with exactly the rows of an idle primary.
-func (c *consumers) checkSameRows(primary *fleet.Host) {
+func (c *consumers) checkSameRows(primary *lab.Host) {
 	c.Helper()
 	c.awaitRows(primary)
 	want, err := primary.Rows(c.Context())

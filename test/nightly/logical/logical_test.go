@@ -10,9 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/lab"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 const copiesSQL = "select count(*) from pg_replication_slots where synced and not temporary and wal_status <> 'lost'"
@@ -22,13 +21,13 @@ func TestConsumersFollowThePrimary(t *testing.T) {
 	version := cmp.Or(os.Getenv(postgrestest.MajorVariable), "17")
 	bin := postgrestest.RequireMajor(t, version)
 	settings := map[string]string{}
-	for line := range strings.SplitSeq(lab.Block(t, guide, "Prepare the hosts", "ini"), "\n") {
+	for line := range strings.SplitSeq(lab.GuideBlock(t, guide, "Prepare the hosts", "ini"), "\n") {
 		name, value, _ := strings.Cut(line, " = ")
 		settings[name] = value
 	}
-	l := lab.Start(t, "postgres", fleet.Spec{
-		Version: version, Setup: fleet.Setup{Settings: settings},
-		Hosts: []fleet.HostSpec{{Name: "db1"}, {Name: "db2"}, {Name: "spare", Unlisted: true}},
+	l := lab.StartGuide(t, "postgres", lab.Spec{
+		Version: version, Setup: lab.Setup{Settings: settings},
+		Hosts: []lab.HostSpec{{Name: "db1"}, {Name: "db2"}, {Name: "spare", Unlisted: true}},
 	})
 	a, b, spare := l.Pair.Hosts[0], l.Pair.Hosts[1], l.Fleet.Host("spare")
 	c := startConsumers(l, bin, a, b, spare)
@@ -37,7 +36,7 @@ func TestConsumersFollowThePrimary(t *testing.T) {
 	c.holdAndRelease(a, b)
 
 	t.Log("switch over and back")
-	for _, to := range []*fleet.Host{b, a} {
+	for _, to := range []*lab.Host{b, a} {
 		c.awaitCopies(to)
 		c.Ctl("pair switchover sales")
 		c.AwaitWrites(to)
@@ -45,7 +44,7 @@ func TestConsumersFollowThePrimary(t *testing.T) {
 	}
 
 	t.Log("fail over and back")
-	for _, hosts := range [][2]*fleet.Host{{a, b}, {b, a}} {
+	for _, hosts := range [][2]*lab.Host{{a, b}, {b, a}} {
 		from, to := hosts[0], hosts[1]
 		c.awaitCopies(to)
 		from.Kill()
@@ -71,7 +70,7 @@ func TestConsumersFollowThePrimary(t *testing.T) {
 }
 
 // awaitCopies waits until the pair is armed and reports no missing copy, which must be true of its mirror.
-func (c *consumers) awaitCopies(mirror *fleet.Host) {
+func (c *consumers) awaitCopies(mirror *lab.Host) {
 	c.Helper()
 	c.AwaitArmed()
 	c.AwaitReport("logical_slot_not_synchronized", false)
@@ -81,11 +80,11 @@ func (c *consumers) awaitCopies(mirror *fleet.Host) {
 }
 
 // refuseSwitchover checks that a failover slot without a copy stops a switchover.
-func (c *consumers) refuseSwitchover(primary, mirror *fleet.Host) {
+func (c *consumers) refuseSwitchover(primary, mirror *lab.Host) {
 	c.Query(mirror, "select pg_create_logical_replication_slot('taken', 'pgoutput')")
 	c.Query(primary, "select pg_create_logical_replication_slot('taken', 'pgoutput', failover => true)")
 	c.AwaitReport("own slot taken", true)
-	out, err := c.Fleet.Ctl(c.Context(), "pair", "switchover", fleet.PairName)
+	out, err := c.Fleet.Ctl(c.Context(), "pair", "switchover", lab.PairName)
 	if err == nil || !strings.Contains(out, "--accept-discard") {
 		c.Fatalf("a switchover that would lose a slot: %v\n%s", err, out)
 	}
@@ -95,7 +94,7 @@ func (c *consumers) refuseSwitchover(primary, mirror *fleet.Host) {
 
 // holdAndRelease checks that no consumer receives a row that the mirror lacks until commits are released. Strict mode
 // lets the test choose that moment.
-func (c *consumers) holdAndRelease(primary, mirror *fleet.Host) {
+func (c *consumers) holdAndRelease(primary, mirror *lab.Host) {
 	c.Ctl("pair set sales --strict")
 	c.awaitRows(primary)
 	c.AwaitArmed()

@@ -10,41 +10,40 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/lab"
+	"github.com/witnessd/witnessd/test/lab"
 	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 
 // upgrade is a pair under writers that begins with 10.11 and with a as its primary.
 type upgrade struct {
-	*lab.Lab
-	a, b             *fleet.Host
+	*lab.GuideLab
+	a, b             *lab.Host
 	oldBase, newBase string
-	installed        map[*fleet.Host]string
+	installed        map[*lab.Host]string
 }
 
 func startUpgrade(t *testing.T) *upgrade {
 	t.Helper()
 	t.Setenv(mariadbtest.VersionVariable, "")
-	u := &upgrade{oldBase: mariadbtest.Require(t), Lab: lab.Start(t, "mariadb", fleet.Spec{})}
+	u := &upgrade{oldBase: mariadbtest.Require(t), GuideLab: lab.StartGuide(t, "mariadb", lab.Spec{})}
 	var err error
 	u.newBase, err = mariadbtest.BaseOf("11.8")
 	u.Check(err)
 	u.a, u.b = u.Pair.Hosts[0], u.Pair.Hosts[1]
-	u.installed = map[*fleet.Host]string{u.a: u.oldBase, u.b: u.oldBase}
+	u.installed = map[*lab.Host]string{u.a: u.oldBase, u.b: u.oldBase}
 	u.checkVersion(u.a, "10.11")
 	u.query(u.a, "create procedure app.answer() select 42; create event app.tick on schedule every 1 day do select 1")
 	u.StartWriters()
 	return u
 }
 
-func (u *upgrade) install(h *fleet.Host, base string) error {
+func (u *upgrade) install(h *lab.Host, base string) error {
 	u.installed[h] = base
 	return h.InstallMariaDB(base)
 }
 
 // runClient runs one of MariaDB's client programs against a host's server.
-func (u *upgrade) runClient(h *fleet.Host, program string, args ...string) string {
+func (u *upgrade) runClient(h *lab.Host, program string, args ...string) string {
 	u.Helper()
 	args = append([]string{"--no-defaults", "--socket=" + h.MariaDBSocket()}, args...)
 	out, err := exec.CommandContext(u.Context(), filepath.Join(u.installed[h], "bin", program), args...).CombinedOutput()
@@ -54,12 +53,12 @@ func (u *upgrade) runClient(h *fleet.Host, program string, args ...string) strin
 	return string(out)
 }
 
-func (u *upgrade) query(h *fleet.Host, sql string) string {
+func (u *upgrade) query(h *lab.Host, sql string) string {
 	u.Helper()
 	return u.runClient(h, "mariadb", "-Ne", sql)
 }
 
-func (u *upgrade) checkVersion(h *fleet.Host, series string) {
+func (u *upgrade) checkVersion(h *lab.Host, series string) {
 	u.Helper()
 	if got := u.query(h, "select version()"); !strings.Contains(got, series+".") {
 		u.Fatalf("%s runs %s, want %s", h.Name, got, series)
@@ -67,9 +66,9 @@ func (u *upgrade) checkVersion(h *fleet.Host, series string) {
 }
 
 // follow runs a section of the guide for a host, and waits until the pair is armed.
-func (u *upgrade) follow(heading string, h *fleet.Host) {
+func (u *upgrade) follow(heading string, h *lab.Host) {
 	u.Helper()
-	for line := range strings.SplitSeq(lab.Block(u.T, "mariadb-upgrade.md", heading, "sh"), "\n") {
+	for line := range strings.SplitSeq(lab.GuideBlock(u.T, "mariadb-upgrade.md", heading, "sh"), "\n") {
 		line = strings.ReplaceAll(line, "db2", h.Name)
 		u.Log(line)
 		switch program, args, _ := strings.Cut(line, " "); {
@@ -96,7 +95,7 @@ func (u *upgrade) copyIDs() [2]string {
 }
 
 // restartEmpty gives a host an empty data directory and the MariaDB below base.
-func (u *upgrade) restartEmpty(h *fleet.Host, base string) {
+func (u *upgrade) restartEmpty(h *lab.Host, base string) {
 	u.Helper()
 	dir := strings.TrimSpace(u.query(h, "select @@datadir"))
 	h.Kill()

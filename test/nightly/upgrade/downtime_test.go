@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 var (
@@ -30,7 +30,7 @@ func TestDowntime(t *testing.T) {
 	var ratios []float64
 	for round := range *rounds {
 		ok := t.Run(strconv.Itoa(round), func(t *testing.T) {
-			l := startPair(t, fleet.Spec{})
+			l := startPair(t, lab.Spec{})
 			bare, pair := l.measureBare(schema), l.measurePair(schema)
 			t.Logf("pair upgrade %.2f s, bare %.2f s", pair.Seconds(), bare.Seconds())
 			ratios = append(ratios, pair.Seconds()/bare.Seconds())

@@ -10,23 +10,22 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	agentcommand "github.com/witnessd/witnessd/cmd/witness-agent/command"
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/lab"
+	"github.com/witnessd/witnessd/cmd/witness-agent/agentcmd"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 // pairLab is a pair on PostgreSQL 15 whose hosts also have versions 17 and 18.
 type pairLab struct {
-	*lab.Lab
-	a, b *fleet.Host // the first primary and its mirror
-	dir  string      // belongs to the server's user
+	*lab.GuideLab
+	a, b *lab.Host // the first primary and its mirror
+	dir  string    // belongs to the server's user
 }
 
-func debianLayout() fleet.Spec { return fleet.Spec{Setup: fleet.Setup{Version: "15", Outside: true}} }
+func debianLayout() lab.Spec { return lab.Spec{Setup: lab.Setup{Version: "15", Outside: true}} }
 
-func startPair(t *testing.T, spec fleet.Spec, initdbArgs ...string) *pairLab {
+func startPair(t *testing.T, spec lab.Spec, initdbArgs ...string) *pairLab {
 	t.Helper()
 	need.E2E(t)
 	setup := &spec.Setup
@@ -48,23 +47,23 @@ func startPair(t *testing.T, spec fleet.Spec, initdbArgs ...string) *pairLab {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := lab.Start(t, "postgres", spec)
-	return &pairLab{Lab: l, a: l.Pair.Hosts[0], b: l.Pair.Hosts[1], dir: dir}
+	l := lab.StartGuide(t, "postgres", spec)
+	return &pairLab{GuideLab: l, a: l.Pair.Hosts[0], b: l.Pair.Hosts[1], dir: dir}
 }
 
 // readCommands returns the arguments of the commands in a section of the guide.
 func (l *pairLab) readCommands(heading string) []string {
-	block := lab.Block(l.T, "postgresql-upgrade.md", heading, "sh")
+	block := lab.GuideBlock(l.T, "postgresql-upgrade.md", heading, "sh")
 	return strings.Split(strings.ReplaceAll(block, "witnessctl ", ""), "\n")
 }
 
 // cleanUp runs the guide's command that deletes a host's old data.
-func (l *pairLab) cleanUp(h *fleet.Host) {
+func (l *pairLab) cleanUp(h *lab.Host) {
 	l.Helper()
 	args := append(strings.Fields(l.readCommands("Delete the old data")[0])[1:],
 		"--config", filepath.Join(l.Fleet.Dir(), h.Name, "witness-agent.yaml"))
 	l.Await("the old data is deleted", func() error { // The agent finishes the upgrade in the background.
-		cmd := agentcommand.New()
+		cmd := agentcmd.Command()
 		cmd.SetArgs(args)
 		cmd.SetOut(l.Output())
 		return cmd.ExecuteContext(l.Context())
@@ -103,7 +102,7 @@ func (l *pairLab) wantFailure(args string, texts ...string) {
 	}
 }
 
-func (l *pairLab) restartAgent(h *fleet.Host) {
+func (l *pairLab) restartAgent(h *lab.Host) {
 	l.Helper()
 	h.KillAgent()
 	l.Check(h.Start())

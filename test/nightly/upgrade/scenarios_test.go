@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/postgrestest"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // TestSecondUpgrade ends at the version of Debian stable, whose minor release is current. Debian's 18 can lag behind,
@@ -27,8 +27,8 @@ func TestSecondUpgrade(t *testing.T) {
 	// The agents' configurations still name version 15, of which nothing is left.
 	l.Check(os.Remove(l.dir + "/bin-15"))
 	for _, h := range l.Pair.Hosts {
-		l.Check(os.RemoveAll(h.Path(fleet.DataDir) + "/postgresql/15"))
-		l.Check(os.RemoveAll(h.Path(fleet.ConfigDir) + "/postgresql/15"))
+		l.Check(os.RemoveAll(h.Path(lab.DataDir) + "/postgresql/15"))
+		l.Check(os.RemoveAll(h.Path(lab.ConfigDir) + "/postgresql/15"))
 	}
 	l.wantFailure("pair upgrade sales --to 16", "choose a later version")
 	l.Ctl("pair upgrade sales --to 17")
@@ -38,10 +38,10 @@ func TestSecondUpgrade(t *testing.T) {
 }
 
 func TestPlainLayoutWithTablespaceAndWALDisk(t *testing.T) {
-	l := startPair(t, fleet.Spec{Setup: fleet.Setup{LogApart: true, Settings: map[string]string{
+	l := startPair(t, lab.Spec{Setup: lab.Setup{LogApart: true, Settings: map[string]string{
 		"shared_preload_libraries": "pg_stat_statements", "logging_collector": "on", "log_filename": "server.log",
 	}}})
-	data := func(h *fleet.Host) string { return h.Path(fleet.DataDir) + "/data" }
+	data := func(h *lab.Host) string { return h.Path(lab.DataDir) + "/data" }
 	// The hosts share this machine's paths, so only a clone can give the mirror a tablespace of its own.
 	l.b.Kill()
 	l.Check(errors.Join(l.b.Wipe(), postgrestest.OwnDir(l.dir+"/space", postgrestest.OSUser())))
@@ -50,7 +50,7 @@ func TestPlainLayoutWithTablespaceAndWALDisk(t *testing.T) {
 	l.Check(l.b.Start())
 	l.AwaitArmed()
 	l.b.Kill()
-	wal := l.b.Path(fleet.WALDir) + "/pg_wal"
+	wal := l.b.Path(lab.WALDir) + "/pg_wal"
 	l.Check(errors.Join(os.Rename(data(l.b)+"/pg_wal", wal), os.Symlink(wal, data(l.b)+"/pg_wal"), l.b.Start()))
 	l.StartWriters()
 	l.awaitVersion("15")
@@ -59,13 +59,13 @@ func TestPlainLayoutWithTablespaceAndWALDisk(t *testing.T) {
 	l.Ctl("pair upgrade sales --rollback")
 	l.awaitVersion("15")
 	l.awaitFiles(l.dir+"/space/PG_18_*", 0)
-	l.awaitFiles(l.a.Path(fleet.WALDir)+"/pg_wal*", 1)
+	l.awaitFiles(l.a.Path(lab.WALDir)+"/pg_wal*", 1)
 
 	l.Ctl("pair upgrade sales --to 18 --hold")
 	l.Ctl("pair upgrade sales --continue")
 	l.awaitVersion("18")
 	l.awaitFiles(l.dir+"/space/PG_15_*", 0)
-	l.awaitFiles(l.a.Path(fleet.WALDir)+"/pg_wal*", 1)
+	l.awaitFiles(l.a.Path(lab.WALDir)+"/pg_wal*", 1)
 	l.cleanUp(l.b)
 	l.awaitFiles(l.dir+"/space*/PG_15_*", 0)
 	l.awaitFiles(wal, 0)
@@ -73,7 +73,7 @@ func TestPlainLayoutWithTablespaceAndWALDisk(t *testing.T) {
 	l.AwaitValue(l.a, "select pg_read_file('log/server.log') ~ 'starting PostgreSQL 15'", "t")
 	for _, h := range l.Pair.Hosts {
 		l.AwaitValue(h, "select answer from far", "42")
-		if target, err := os.Readlink(data(h) + "/pg_wal"); filepath.Dir(target) != h.Path(fleet.WALDir) {
+		if target, err := os.Readlink(data(h) + "/pg_wal"); filepath.Dir(target) != h.Path(lab.WALDir) {
 			t.Errorf("the WAL of %s is in %q (%v), want it on its WAL disk", h.Name, target, err)
 		}
 	}
@@ -83,12 +83,12 @@ func TestPlainLayoutWithTablespaceAndWALDisk(t *testing.T) {
 
 // TestAnalyzeOutlastsTimeouts checks that the upgrade finishes although ANALYZE takes longer than clients may.
 func TestAnalyzeOutlastsTimeouts(t *testing.T) {
-	l := startPair(t, fleet.Spec{})
+	l := startPair(t, lab.Spec{})
 	l.Query(l.a, `create function slow(int) returns int immutable language sql as 'select $1 from pg_sleep(1.5)';
 		create table t as select 1 n; create index on t (slow(n))`)
 	l.Ctl("pair upgrade sales --to 17 --hold")
 	// Version 15 would reject the setting. The new version inherits this file.
-	saved := l.a.Path(fleet.DataDir) + "/data.before-upgrade"
+	saved := l.a.Path(lab.DataDir) + "/data.before-upgrade"
 	l.Check(os.WriteFile(saved+"/postgresql.auto.conf", []byte("transaction_timeout = 1s\n"), 0o600))
 	l.Ctl("pair upgrade sales --continue")
 	l.AwaitValue(l.a, "show transaction_timeout", "1s")
@@ -101,7 +101,7 @@ func TestFailedChecks(t *testing.T) {
 	started := l.Query(l.a, "select pg_postmaster_start_time()")
 	l.wantFailure("pair upgrade sales --to 99", "install its server package")
 	for _, c := range []struct {
-		host           *fleet.Host
+		host           *lab.Host
 		do, undo, want string
 	}{
 		{l.b, "alter system set vacuum_defer_cleanup_age = 1", "alter system reset all", "vacuum_defer_cleanup_age"},
@@ -119,7 +119,7 @@ func TestFailedChecks(t *testing.T) {
 	}
 	l.Ctl(l.readCommands("Check")[0])
 	for _, h := range l.Pair.Hosts {
-		l.awaitFiles(h.Path(fleet.DataDir)+"/postgresql/17", 0)
+		l.awaitFiles(h.Path(lab.DataDir)+"/postgresql/17", 0)
 	}
 	l.AwaitValue(l.a, "select pg_postmaster_start_time()", started)
 	l.awaitVersion("15")
@@ -140,7 +140,7 @@ func TestWayBack(t *testing.T) {
 	l.Check(l.a.Start())
 	l.Ctl(commands[1])
 	l.awaitVersion("15")
-	l.awaitFiles(l.a.Path(fleet.DataDir)+"/postgresql/17", 0)
+	l.awaitFiles(l.a.Path(lab.DataDir)+"/postgresql/17", 0)
 	l.FailOver(l.a, l.b)
 	l.Verify()
 }
@@ -150,7 +150,7 @@ func TestAgentsKilled(t *testing.T) {
 	l.StartWriters()
 	l.Ctl("pair upgrade sales --to 17 --no-wait")
 	for _, at := range []struct {
-		host *fleet.Host
+		host *lab.Host
 		file string
 	}{
 		{l.a, ".upgrading/17/PG_VERSION"},              // in initdb
@@ -160,8 +160,8 @@ func TestAgentsKilled(t *testing.T) {
 		{l.b, ".before-upgrade"},
 		{l.b, ".cloning"},
 	} {
-		name := at.host.Path(fleet.DataDir) + "/postgresql/17/main" + at.file
-		l.Check(poll.Every(t.Context(), 2*time.Millisecond, 3*time.Minute, func() error { _, err := os.Stat(name); return err }))
+		name := at.host.Path(lab.DataDir) + "/postgresql/17/main" + at.file
+		l.Check(testenv.PollEvery(t.Context(), 2*time.Millisecond, 3*time.Minute, func() error { _, err := os.Stat(name); return err }))
 		l.restartAgent(at.host)
 	}
 	l.awaitVersion("17")
@@ -170,7 +170,7 @@ func TestAgentsKilled(t *testing.T) {
 
 // TestReturnToSavedData returns to the mirror's saved data. The cluster has none of initdb's defaults.
 func TestReturnToSavedData(t *testing.T) {
-	l := startPair(t, fleet.Spec{}, "--data-checksums", "--encoding=LATIN1", "--locale=C", "--locale-provider=icu",
+	l := startPair(t, lab.Spec{}, "--data-checksums", "--encoding=LATIN1", "--locale=C", "--locale-provider=icu",
 		"--icu-locale=de", "--wal-segsize=2", "--allow-group-access")
 	l.StartWriters()
 	l.AwaitWrites(l.a)
@@ -183,9 +183,9 @@ func TestReturnToSavedData(t *testing.T) {
 	l.Ctl("pair remove sales")
 	for _, h := range l.Pair.Hosts {
 		h.Kill()
-		l.Check(errors.Join(h.Wipe(), os.Remove(h.Path(fleet.DataDir)+"/data.upgrade-to-17.json")))
+		l.Check(errors.Join(h.Wipe(), os.Remove(h.Path(lab.DataDir)+"/data.upgrade-to-17.json")))
 	}
-	data := l.b.Path(fleet.DataDir) + "/data"
+	data := l.b.Path(lab.DataDir) + "/data"
 	l.Check(errors.Join(unix.Rename(data+".before-upgrade", data), l.a.Start(), l.b.Start()))
 	l.RetryCtl("pair create sales --host db1=db --host db2=db --primary db2")
 	l.AwaitArmed()

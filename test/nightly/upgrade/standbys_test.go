@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/postgrestest"
 )
 
 func TestMirrorLosesItsData(t *testing.T) {
@@ -17,7 +17,7 @@ func TestMirrorLosesItsData(t *testing.T) {
 	l.StartWriters()
 	l.Ctl("pair upgrade sales --to 17 --hold")
 	l.b.Kill()
-	data := l.b.Path(fleet.DataDir) + "/postgresql"
+	data := l.b.Path(lab.DataDir) + "/postgresql"
 	l.Check(errors.Join(os.RemoveAll(data+"/15/main"), l.b.Start()))
 	l.RetryCtl("pair upgrade sales --continue") // The mirror may not have reported yet.
 	l.awaitVersion("17")
@@ -26,8 +26,8 @@ func TestMirrorLosesItsData(t *testing.T) {
 }
 
 func TestReplicaAndArchive(t *testing.T) {
-	l := startPair(t, fleet.Spec{
-		Setup: fleet.Setup{Archive: true}, Hosts: []fleet.HostSpec{{Name: "db1"}, {Name: "db2"}, {Name: "replica"}},
+	l := startPair(t, lab.Spec{
+		Setup: lab.Setup{Archive: true}, Hosts: []lab.HostSpec{{Name: "db1"}, {Name: "db2"}, {Name: "replica"}},
 	})
 	replica := l.Fleet.Host("replica")
 	l.StartWriters()

@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 func TestDebianLayout(t *testing.T) {
@@ -29,7 +29,7 @@ func TestDebianLayout(t *testing.T) {
 	l.AwaitValue(l.a, "show cluster_name", "17/main")
 	l.AwaitValue(l.b, "select count(*) from pg_stats where tablename = 'orders'", "1")
 	for saved, h := range l.Pair.Hosts { // Only the mirror keeps its old data.
-		data, config := h.Path(fleet.DataDir)+"/postgresql", h.Path(fleet.ConfigDir)+"/postgresql"
+		data, config := h.Path(lab.DataDir)+"/postgresql", h.Path(lab.ConfigDir)+"/postgresql"
 		l.AwaitValue(h, "show data_directory", data+"/17/main")
 		l.AwaitValue(h, "show hba_file", config+"/17/main/pg_hba.conf")
 		l.awaitFiles(data+"/17/main.before-upgrade", saved)
@@ -42,6 +42,6 @@ func TestDebianLayout(t *testing.T) {
 		l.Check(errors.Join(os.RemoveAll(data+"/15"), os.RemoveAll(config+"/15")))
 	}
 	l.cleanUp(l.b)
-	l.awaitFiles(l.b.Path(fleet.DataDir)+"/postgresql/17/main.before-upgrade", 0)
+	l.awaitFiles(l.b.Path(lab.DataDir)+"/postgresql/17/main.before-upgrade", 0)
 	l.Verify()
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // threeMachines puts nodes on db1, db2 and w3, adds the spare db3, and points witnessctl at the lab.
@@ -53,11 +53,11 @@ witnessd_labels: {team: sales}
 END`
 
 // startLab starts a witness and three agents without a pair. db1 has the data.
-func startLab(t *testing.T) *fleet.Lab {
+func startLab(t *testing.T) *lab.Lab {
 	t.Helper()
-	lab, err := fleet.StartLab(t.Context(), fleet.Spec{
-		Options: fleet.Options{Engine: "demo", RaftProfile: "wide"}, Unmanaged: true,
-		Hosts: []fleet.HostSpec{{Name: "db1"}, {Name: "db2"}, {Name: "db3"}},
+	lab, err := lab.StartLab(t.Context(), lab.Spec{
+		Options: lab.Options{Engine: "demo", RaftProfile: "wide"}, Unmanaged: true,
+		Hosts: []lab.HostSpec{{Name: "db1"}, {Name: "db2"}, {Name: "db3"}},
 	})
 	check(t, err)
 	t.Cleanup(func() { check(t, lab.Finish()) })

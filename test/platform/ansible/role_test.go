@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/lab"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // setup creates the targets and a playbook. Its ssh runs a command with targets/NAME laid over /etc. In the role's
@@ -67,7 +67,7 @@ func newControlNode(t *testing.T) func(script string) string {
 
 func TestRoleKeepsForeignCertificates(t *testing.T) {
 	run := newControlNode(t)
-	check(t, fleet.Build(t.Context(), strings.TrimSpace(run("echo ~/bin")), "./cmd/witnessctl"))
+	check(t, lab.Build(t.Context(), strings.TrimSpace(run("echo ~/bin")), "./cmd/witnessctl"))
 	run("for f in role database pair; do echo [] >roles/witnessd/tasks/$f.yaml; done; echo witnessd_role: primary >vars")
 	const play = "WITNESS_ENDPOINTS=127.0.0.1:0 " + play + "-e @vars " // No witness runs.
 	run(`printf '#!/bin/sh\n/bin/sync "$@" && echo "$@" >>$HOME/synced\n' >bin/sync; chmod +x bin/sync`)

@@ -17,9 +17,9 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/testenv"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 const (
@@ -138,23 +138,23 @@ func (l *lab) runRow(ctx context.Context, r row) error {
 	fmt.Printf("%-28s armed after %4.1f s; longest pause %5.2f s; primary %s\n", r.name, time.Since(began).Seconds(),
 		pause.Seconds(), l.primary)
 	limit := l.scale(r.maxPause)
-	return poll.Want(limit == 0 || pause <= limit, "writes paused for more than %v", limit)
+	return testenv.Want(limit == 0 || pause <= limit, "writes paused for more than %v", limit)
 }
 
 // ctl retries while the witness is not reached, which can last for seconds after Podman has stopped any container.
 func (l *lab) ctl(ctx context.Context, args ...string) (out string, result error) {
 	const notReached = 4
-	err := poll.Until(ctx, armTimeout, func() error {
+	err := testenv.Poll(ctx, armTimeout, func() error {
 		out, result = l.execIn(ctx, "console", append([]string{"witnessctl"}, args...)...)
 		exit, failed := errors.AsType[*exec.ExitError](result)
-		return poll.Want(!failed || exit.ExitCode() != notReached, "the witness was not reached")
+		return testenv.Want(!failed || exit.ExitCode() != notReached, "the witness was not reached")
 	})
 	return out, errors.Join(err, result)
 }
 
 // awaitArmed also requires every node, and notes the primary and the hosts' addresses.
 func (l *lab) awaitArmed(ctx context.Context, since time.Time) error {
-	return poll.Every(ctx, 500*time.Millisecond, l.scale(armTimeout)-time.Since(since), func() error {
+	return testenv.PollEvery(ctx, 500*time.Millisecond, l.scale(armTimeout)-time.Since(since), func() error {
 		if err := l.readAddresses(ctx); err != nil {
 			return err
 		}
@@ -233,16 +233,16 @@ func (l *lab) connectTo(ctx context.Context, host, ip string) (workload.Session,
 // awaitCommit waits for a new commit on a host.
 func (l *lab) awaitCommit(ctx context.Context, host string) error {
 	since := time.Now()
-	return poll.Until(ctx, l.scale(armTimeout), func() error {
+	return testenv.Poll(ctx, l.scale(armTimeout), func() error {
 		commits := l.clients.CommitsSince(since)
-		return poll.Want(len(commits) > 0 && commits[len(commits)-1].Host == host, "no commit on %s: %v", host,
+		return testenv.Want(len(commits) > 0 && commits[len(commits)-1].Host == host, "no commit on %s: %v", host,
 			l.clients.LastError())
 	})
 }
 
 // awaitProxy waits until the published port leads to the primary.
 func (l *lab) awaitProxy(ctx context.Context) error {
-	return poll.Until(ctx, l.scale(10*time.Second), func() error {
+	return testenv.Poll(ctx, l.scale(10*time.Second), func() error {
 		s, err := l.connectTo(ctx, l.primary, "127.0.0.1")
 		if err != nil {
 			return fmt.Errorf("connect to the published port: %w", err)

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 const testdata = "test/platform/compose/testdata/"
@@ -83,7 +83,7 @@ func (l *lab) removePair(ctx context.Context) error {
 		if err := restart(); err != nil {
 			return err
 		}
-		if err := poll.Every(ctx, 500*time.Millisecond, l.scale(25*time.Second), func() error {
+		if err := testenv.PollEvery(ctx, 500*time.Millisecond, l.scale(25*time.Second), func() error {
 			_, errHealth := l.execIn(ctx, l.primary, "witness-agent", "container", "health")
 			_, err := l.query(ctx, l.primary, create, "insert into released values (1)")
 			return errors.Join(errHealth, err)
@@ -125,7 +125,7 @@ func (l *lab) removeWhileOff(ctx context.Context) error {
 		return err
 	}
 	found, err := l.query(ctx, primary, "select max(n) from released")
-	return errors.Join(err, poll.Want(found == "3", "the last row is %q", found))
+	return errors.Join(err, testenv.Want(found == "3", "the last row is %q", found))
 }
 
 // editVolume runs a script in the directory of a host's volume.
@@ -163,7 +163,7 @@ func (l *lab) restoreUnpairedVolume(ctx context.Context) error {
 	}
 	log, err := execute(ctx, "bash", "-c", `podman logs --since "$1" "$0" 2>&1`, l.container("db2"),
 		began.Format(time.RFC3339))
-	return errors.Join(err, poll.Want(l.primary == "db1" && !strings.Contains(log, "without failover"),
+	return errors.Join(err, testenv.Want(l.primary == "db1" && !strings.Contains(log, "without failover"),
 		"%s is the primary, and db2 has logged:\n%s", l.primary, log))
 }
 
@@ -182,7 +182,7 @@ func (l *lab) createPairAgain(ctx context.Context) error {
 		}
 	}
 	shown, err := l.ctl(ctx, "pair", "show", pairName)
-	return errors.Join(err, poll.Want(strings.Contains(shown, "correct initial_primary"), "no remedy in: %s", shown))
+	return errors.Join(err, testenv.Want(strings.Contains(shown, "correct initial_primary"), "no remedy in: %s", shown))
 }
 
 // startAnew replaces the project with one whose variables are in files, and requires the row that origin has left: the
@@ -211,7 +211,7 @@ func (l *lab) startAnew(ctx context.Context, origin string) error {
 		return err
 	}
 	found, err := l.query(ctx, "db2", "select origin from seeded")
-	return errors.Join(err, poll.Want(found == origin, "the clone has %q instead of %q", found, origin))
+	return errors.Join(err, testenv.Want(found == origin, "the clone has %q instead of %q", found, origin))
 }
 
 func (l *lab) startWithoutVolume(ctx context.Context) error {
@@ -219,5 +219,5 @@ func (l *lab) startWithoutVolume(ctx context.Context) error {
 	defer cancel()
 	_, err := execute(ctx, "podman", "run", "--rm", "--network=none", "--cap-add=NET_ADMIN,SYS_PTRACE",
 		"localhost/witnessd-"+l.name, "--witness=w1", "--partner=db2")
-	return poll.Want(strings.Contains(fmt.Sprint(err), "is an anonymous volume"), "got %v", err)
+	return testenv.Want(strings.Contains(fmt.Sprint(err), "is an anonymous volume"), "got %v", err)
 }

@@ -20,7 +20,7 @@ import (
 	"regexp"
 	"syscall"
 
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 // insideVariable tells this program that it runs in its own namespaces.

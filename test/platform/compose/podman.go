@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 const (
@@ -63,7 +63,7 @@ func (l *lab) startPodman(ctx context.Context) error {
 	if err := service.Start(); err != nil {
 		return err
 	}
-	return poll.Until(ctx, time.Minute, func() error {
+	return testenv.Poll(ctx, time.Minute, func() error {
 		_, err := os.Stat(socket)
 		return err
 	})

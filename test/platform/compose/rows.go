@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // row is a fault and its repair.
@@ -132,7 +132,7 @@ var agentProcess = regexp.MustCompile(`(?m)^(\d+) \S+ \S*witness-agent run `)
 // signalAgent waits until the primary's agent has been replaced, and no orphan is left unreaped.
 func (l *lab) signalAgent(ctx context.Context, signal string) error {
 	var former string
-	return poll.Until(ctx, armTimeout, func() error {
+	return testenv.Poll(ctx, armTimeout, func() error {
 		list, err := l.execIn(ctx, l.primary, "bash", "-c", listProcesses)
 		agent := agentProcess.FindStringSubmatch(list)
 		if err != nil || agent == nil {
@@ -142,7 +142,7 @@ func (l *lab) signalAgent(ctx context.Context, signal string) error {
 			former = agent[1]
 			_, err = l.execIn(ctx, l.primary, "bash", "-c", "kill -"+signal+" "+former)
 		}
-		return cmp.Or(err, poll.Want(agent[1] != former && !strings.Contains(list, " Z"), "processes:\n%s", list))
+		return cmp.Or(err, testenv.Want(agent[1] != former && !strings.Contains(list, " Z"), "processes:\n%s", list))
 	})
 }
 
@@ -162,7 +162,7 @@ func (l *lab) checkFence(ctx context.Context) error {
 		pid, errPID := execute(ctx, "podman", "inspect", "--format", "{{.State.Pid}}", l.container(host))
 		rules, err := execute(ctx, "nsenter", "--net", "--target", pid, "nft", "list", "ruleset")
 		exempt := ruleAddress.FindAllStringSubmatch(rules, -1)
-		if err := errors.Join(errPID, err, poll.Want(len(exempt) > 0, "no partner in the rules:\n%s", rules)); err != nil {
+		if err := errors.Join(errPID, err, testenv.Want(len(exempt) > 0, "no partner in the rules:\n%s", rules)); err != nil {
 			return err
 		}
 		for _, match := range exempt {

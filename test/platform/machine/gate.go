@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/testenv"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 const gatePort = "6432"
@@ -45,8 +45,8 @@ func restartGates(ctx context.Context, l *testbed) error {
 		}
 	}
 	_, stopErr := mirror.run(ctx, "systemctl stop witness-agent")
-	refused := poll.Until(ctx, 10*time.Second, func() error {
-		return poll.Want(errors.Is(mirror.dialGate(), syscall.ECONNREFUSED), "clients queue at a stopped agent's gate")
+	refused := testenv.Poll(ctx, 10*time.Second, func() error {
+		return testenv.Want(errors.Is(mirror.dialGate(), syscall.ECONNREFUSED), "clients queue at a stopped agent's gate")
 	})
 	_, startErr := mirror.run(ctx, "systemctl start witness-agent")
 	return errors.Join(stopErr, refused, startErr)
@@ -58,7 +58,7 @@ func (h *host) openGateSession(ctx context.Context) (s workload.Session, err err
 		`"/' /etc/witnessd/witness-agent.yaml && systemctl restart witness-agent`); err != nil {
 		return nil, err
 	}
-	err = poll.Until(ctx, 30*time.Second, func() (err error) {
+	err = testenv.Poll(ctx, 30*time.Second, func() (err error) {
 		s, err = connectPostgres(ctx, h.address+" port="+gatePort, false)
 		return err
 	})

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // A host is one machine. Its disk is an overlay on the base image.
@@ -128,7 +128,7 @@ func (h *host) firstProcess() (int, error) {
 
 // waitForSSH waits until SSH logins succeed.
 func (h *host) waitForSSH(ctx context.Context) error {
-	return poll.Until(ctx, 2*time.Minute, func() error { _, err := h.run(ctx, "true"); return err })
+	return testenv.Poll(ctx, 2*time.Minute, func() error { _, err := h.run(ctx, "true"); return err })
 }
 
 // reboot reboots the machine and waits for SSH.
@@ -140,9 +140,9 @@ func (h *host) reboot(ctx context.Context) error {
 	}
 	// The session may end before the command.
 	_, _ = h.run(ctx, "systemctl reboot")
-	return poll.Until(ctx, 5*time.Minute, func() error {
+	return testenv.Poll(ctx, 5*time.Minute, func() error {
 		now, err := h.run(ctx, boot)
-		return cmp.Or(err, poll.Want(now != before, "%s has not rebooted", h.name))
+		return cmp.Or(err, testenv.Want(now != before, "%s has not rebooted", h.name))
 	})
 }
 

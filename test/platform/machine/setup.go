@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/manual"
+	"github.com/witnessd/witnessd/test/lab"
 )
 
 // laptop is the machine on which the user dba follows the quick start.
@@ -63,7 +63,7 @@ func setUp(ctx context.Context, l *testbed) error {
 // followManual runs the commands below some headings of a page. A setup whose partner is primary gets the flags that
 // the engine's guide adds for a mirror.
 func (l *testbed) followManual(ctx context.Context, path, primary string, headings ...string) error {
-	page, err := manual.Read(path)
+	page, err := lab.ReadManual(path)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // The promises of docs/guides/maintenance.md.
@@ -61,7 +61,7 @@ func (l *testbed) rebootWithSwitchover(ctx context.Context, primary *host) error
 		return err
 	}
 	now, err := l.readState(ctx)
-	return cmp.Or(err, poll.Want(now.Cost.Kind == "PROCEDURE_KIND_SWITCHOVER" && now.Cost.To != primary.name,
+	return cmp.Or(err, testenv.Want(now.Cost.Kind == "PROCEDURE_KIND_SWITCHOVER" && now.Cost.To != primary.name,
 		"the last change of primary is %+v, want a switchover from %s", now.Cost, primary.name))
 }
 

@@ -17,11 +17,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/report"
-	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/report"
+	"github.com/witnessd/witnessd/test/testenv"
+	"github.com/witnessd/witnessd/test/workload"
 )
 
 // A testbed is the machines and the administrator's workstation, which is this process's mount namespace.
@@ -116,7 +116,7 @@ func (l *testbed) newClients() *workload.Loop {
 
 // caughtUp waits until every node follows again.
 func (l *testbed) caughtUp(ctx context.Context) error {
-	return poll.Until(ctx, 3*time.Minute, func() error {
+	return testenv.Poll(ctx, 3*time.Minute, func() error {
 		_, err := l.runScript(ctx, "witnessctl status | grep '^3 of 3 voting nodes are up'")
 		return err
 	})
@@ -256,7 +256,7 @@ func (l *testbed) saveJournals(ctx context.Context) (all error) {
 		output, err := h.run(ctx, "journalctl --output=short-precise --no-hostname")
 		file, crash := filepath.Join(journals, name+".log"), crashed.FindString(output)
 		all = errors.Join(all, err, os.MkdirAll(journals, 0o755), os.WriteFile(file, []byte(output), 0o600),
-			poll.Want(crash == "", "%s: %s", name, crash))
+			testenv.Want(crash == "", "%s: %s", name, crash))
 	}
 	return all
 }
@@ -276,7 +276,7 @@ func (l *testbed) runRow(
 	for range sessions {
 		clients.Start(ctx, databases...)
 	}
-	poll.True(ctx, time.Minute, func() bool { return len(clients.Ops()) > 10*sessions }) // or else the gap shows it
+	testenv.Eventually(ctx, time.Minute, func() bool { return len(clients.Ops()) > 10*sessions }) // or else the gap shows it
 	from := time.Now()
 	if err = r.do(ctx, l); err == nil {
 		err = l.waitSettled(ctx)

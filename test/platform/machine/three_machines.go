@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 const (
@@ -53,7 +53,7 @@ func onLeader(role string, apply fault) func(context.Context, *testbed) error {
 			return err
 		}
 		h := map[string]*host{"primary": primary, "mirror": mirror, "third": l.hosts[nodes[0]]}[role]
-		if err := poll.Until(ctx, time.Minute, func() error {
+		if err := testenv.Poll(ctx, time.Minute, func() error {
 			_, err := l.runScript(ctx, fmt.Sprintf(
 				`witnessctl status | grep -E '^\W*%s +leader' || witnessctl node transfer --to %[1]s`, h.name))
 			return err
@@ -73,7 +73,7 @@ func (l *testbed) cutPower(ctx context.Context, h *host) error {
 		return err
 	}
 	from := time.Now()
-	if !poll.True(ctx, time.Minute, func() bool { return len(l.clients.CommitsSince(from)) > 0 }) {
+	if !testenv.Eventually(ctx, time.Minute, func() bool { return len(l.clients.CommitsSince(from)) > 0 }) {
 		return fmt.Errorf("no client commits while %s is off", h.name)
 	}
 	_, err := l.runScript(ctx, "witnessctl pair wait "+pair+" --serving; ! witnessctl pair explain --exit-code "+pair)
@@ -99,7 +99,7 @@ func duringImport(do func(context.Context, *testbed) error) func(context.Context
 				}
 			}
 		})
-		if !poll.True(ctx, time.Minute, func() bool { return batches.Load() > 0 }) {
+		if !testenv.Eventually(ctx, time.Minute, func() bool { return batches.Load() > 0 }) {
 			return errors.Join(errors.New("the import has not begun"), l.importBatch(ctx))
 		}
 		return do(ctx, l)

@@ -22,8 +22,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/report"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 func main() {
@@ -82,12 +82,12 @@ func (b *winePrefix) setUp(ctx context.Context) error {
 	fmt.Println("building the programs for Windows")
 	build := [][]string{
 		{"build", "-trimpath", "-o", b.dir + "/", "./cmd/witnessd", "./cmd/witnessctl", "./cmd/witness-agent"},
-		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "fencing.test.exe"), "./agent/internal/fencing"},
-		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "deadman.test.exe"), "./agent/deadman"},
-		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "safefile.test.exe"), "./internal/safefile"},
-		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "hold.test.exe"), "./agent/hold"},
+		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "fencing.test.exe"), "./agent/fencing"},
+		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "deadman.test.exe"), "./agent/watchdog"},
+		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "safefile.test.exe"), "./internal/sys/filesys"},
+		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "hold.test.exe"), "./agent/lease"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "service.test.exe"), "./agent/engine/sqlserver/service"},
-		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "installed.test.exe"), "./internal/sqlserver/installed"},
+		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "installed.test.exe"), "./agent/engine/sqlserver/service"},
 	}
 	for _, args := range build {
 		cmd := exec.CommandContext(ctx, "go", args...)
@@ -96,7 +96,7 @@ func (b *winePrefix) setUp(ctx context.Context) error {
 			return fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, out)
 		}
 	}
-	fake := exec.CommandContext(ctx, "go", "build", "-o", b.dir+"/", "./agent/engine/sqlserver/sqlservertest/fakesql")
+	fake := exec.CommandContext(ctx, "go", "build", "-o", b.dir+"/", "./test/fake/sqlservertest/fakesql")
 	if out, err := fake.CombinedOutput(); err != nil {
 		return fmt.Errorf("build fakesql: %w\n%s", err, out)
 	}
@@ -121,7 +121,7 @@ func (b *winePrefix) tearDown() {
 	if err := b.runServer(ctx, "--kill"); err != nil {
 		fmt.Fprintln(os.Stderr, "wine: kill its processes:", err)
 	}
-	_ = poll.Until(ctx, 2*time.Second, func() error { return os.RemoveAll(b.dir) }) // a temporary directory
+	_ = testenv.Poll(ctx, 2*time.Second, func() error { return os.RemoveAll(b.dir) }) // a temporary directory
 }
 
 // runServer runs Wine's server, which some releases of Debian keep off the path.
@@ -227,7 +227,7 @@ func (b *winePrefix) steps() []step {
 		{"certificates are issued", b.issueCertificate},
 		{"a configuration is checked, with Windows defaults", b.checkConfig},
 		{"a bad configuration is refused with exit code 2", b.checkBadConfig},
-		{"the lease rules work as on Linux (agent/hold)", b.runTests("hold.test.exe")},
+		{"the lease rules work as on Linux (agent/lease)", b.runTests("hold.test.exe")},
 		{"the watchdog process fences for a killed or frozen agent",
 			b.runTests("deadman.test.exe", "-test.run=^(TestGuard|TestAtEnd)$")},
 		{"the agent extends its lease deadline", b.runTests("fencing.test.exe", "-test.run=^TestExtend$")},
@@ -325,11 +325,11 @@ func (b *winePrefix) waitForHealth(words string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 		defer cancel()
-		err := poll.Until(ctx, 20*time.Second, func() error {
+		err := testenv.Poll(ctx, 20*time.Second, func() error {
 			text, err := get(ctx, "http://127.0.0.1:17413/health")
-			return cmp.Or(err, poll.Want(strings.Contains(text, words), "no %s in %s", words, text))
+			return cmp.Or(err, testenv.Want(strings.Contains(text, words), "no %s in %s", words, text))
 		})
-		return poll.Want(err == nil, "%w\n%s", err, b.readEventLog())
+		return testenv.Want(err == nil, "%w\n%s", err, b.readEventLog())
 	}
 }
 

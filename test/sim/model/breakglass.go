@@ -1,7 +1,7 @@
 package main
 
 import (
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -19,7 +19,7 @@ func (s *state) breakGlass(x side) {
 	if s.record.Right == pair.RightSole {
 		s.forgiven |= s.missingWrites(x)
 	}
-	s.stepAgent(x, hold.Override{}, survives)
+	s.stepAgent(x, lease.Override{}, survives)
 	s.off, s.glassBroken = int8(x.other()), true
 }
 
@@ -29,7 +29,7 @@ func (s *state) keptOffForOverride() bool {
 		return false
 	}
 	h := s.partner(side(s.off))
-	return h.state.OverridePending() || h.file.Override && h.file.Epoch > hold.Epoch(s.record.Epoch)
+	return h.state.OverridePending() || h.file.Override && h.file.Epoch > lease.Epoch(s.record.Epoch)
 }
 
 // loseAllAndBreakGlass loses the witness and the partner of x, and then makes x serve alone.

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/test/sim/direct"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -12,13 +12,13 @@ import (
 type clone struct {
 	of       side
 	sequence uint64
-	state    hold.State
+	state    lease.State
 }
 
 const cloneIncarnation = "clone"
 
 func (s *state) bootClone(x side) {
-	c := &clone{of: x, state: hold.New(x.String(), s.hosts[x].file, true, hold.Mark{}, s.hostNow())}
+	c := &clone{of: x, state: lease.New(x.String(), s.hosts[x].file, true, lease.Mark{}, s.hostNow())}
 	c.state.Incarnation = cloneIncarnation
 	s.clone = c
 }
@@ -59,27 +59,27 @@ func (s *state) sendCloneHeartbeats() {
 	}
 	c := *s.clone
 	s.clone = &c
-	s.cloneStep(hold.Tick{})
+	s.cloneStep(lease.Tick{})
 	if s.leader != nil {
 		s.cloneReports()
 	}
 	msg, partner := c.state.PartnerMessage(), c.of.other()
-	req := hold.PartnerRequest{Host: c.of.String(), Says: msg}
-	s.stepAgentWithReply(partner, req, survives, func(reply hold.PartnerMessage) {
-		s.cloneStep(hold.PartnerResponse{Sent: s.hostNow(), Host: partner.String(), Says: reply})
+	req := lease.PartnerRequest{Host: c.of.String(), Says: msg}
+	s.stepAgentWithReply(partner, req, survives, func(reply lease.PartnerMessage) {
+		s.cloneStep(lease.PartnerResponse{Sent: s.hostNow(), Host: partner.String(), Says: reply})
 	})
 }
 
 func (s *state) cloneReports() {
 	c := s.clone
 	c.sequence++
-	report := wire.Report(wire.Sender{Host: c.of.String(), Start: "0", Incarnation: cloneIncarnation, Sequence: c.sequence,
+	report := direct.Report(direct.Sender{Host: c.of.String(), Start: "0", Incarnation: cloneIncarnation, Sequence: c.sequence,
 		Member: memberOf(c.of)}, c.state.Report(s.hostNow()))
 	s.stepLeader(&pair.ReportReceived{Report: report, Receipt: s.witnessNow()})
 	asked := pair.Confirmed{Host: hostID(c.of), Incarnation: cloneIncarnation, Receipt: s.witnessNow(), AskLease: true}
 	_, acts := pair.Step(*s.record, s.leader.watch, asked, s.witnessNow())
 	answer, _ := acts[0].(pair.Answer)
-	if refusal, ok := wire.Contested(answer, s.hostNow()); ok {
+	if refusal, ok := direct.Contested(answer, s.hostNow()); ok {
 		s.cloneStep(refusal)
 	}
 	if !answer.Mute {
@@ -87,14 +87,14 @@ func (s *state) cloneReports() {
 	}
 }
 
-func (s *state) cloneStep(ev hold.Event) {
-	var acts []hold.Action
-	s.clone.state, acts = hold.Step(s.clone.state, ev, s.hostNow())
+func (s *state) cloneStep(ev lease.Event) {
+	var acts []lease.Action
+	s.clone.state, acts = lease.Step(s.clone.state, ev, s.hostNow())
 	for _, act := range acts {
 		switch act := act.(type) {
-		case hold.Renew:
+		case lease.Renew:
 			s.violate("G1: the clone of %v has a right to serve", s.clone.of)
-		case hold.Note:
+		case lease.Note:
 			s.logf("clone of %v: %s", s.clone.of, act.Text)
 		}
 	}

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
 // database models one copy of the data, with the operations of agent/engine. It stores only the writes that are
@@ -66,9 +66,9 @@ func isPrefix(part, whole []uint8) bool {
 	return len(part) <= len(whole) && slices.Equal(part, whole[:len(part)])
 }
 
-func (s *state) observeEngine(x side) hold.Observation {
+func (s *state) observeEngine(x side) lease.Observation {
 	d := &s.hosts[x].db
-	e := hold.Observation{Began: s.hostNow(), Running: d.running, Run: strconv.Itoa(d.run),
+	e := lease.Observation{Began: s.hostNow(), Running: d.running, Run: strconv.Itoa(d.run),
 		Timeline: 1, Position: s.positionOf(d), Promotable: d.data, History: s.historyOf(d)}
 	if d.data {
 		e.SystemID = "x"
@@ -78,11 +78,11 @@ func (s *state) observeEngine(x side) hold.Observation {
 	if !d.running {
 		return e
 	}
-	e.Role, e.Following = hold.RoleMirror, s.isStreaming(d.peer, x)
+	e.Role, e.Following = lease.RoleMirror, s.isStreaming(d.peer, x)
 	if d.primary {
-		e.Role, e.Following, e.Commits = hold.RolePrimary, false, hold.CommitsAlone
+		e.Role, e.Following, e.Commits = lease.RolePrimary, false, lease.CommitsAlone
 		if d.held {
-			e.Commits = hold.CommitsHeld
+			e.Commits = lease.CommitsHeld
 		}
 		if s.isReplicating(x) {
 			e.MirrorAttached, e.MirrorFlushed = true, s.positionOf(&s.partner(x).db)
@@ -242,8 +242,8 @@ func (d *database) settledWrites() int {
 }
 
 // opBlocked reports whether an operation cannot finish now, like a call to a real engine that does not return.
-func (s *state) opBlocked(x side, do hold.Do) bool {
-	if do.Op != hold.OpHandOver {
+func (s *state) opBlocked(x side, do lease.Do) bool {
+	if do.Op != lease.OpHandOver {
 		return false
 	}
 	h := s.mutableHost(x)
@@ -253,12 +253,12 @@ func (s *state) opBlocked(x side, do hold.Do) bool {
 }
 
 // executeOp applies the effect of an engine operation.
-func (s *state) executeOp(x side, do hold.Do) (failure string, everything bool) {
+func (s *state) executeOp(x side, do lease.Do) (failure string, everything bool) {
 	h := s.mutableHost(x)
 	d, p := &h.db, &s.partner(x).db
 	switch do.Op {
-	case hold.OpNone, hold.OpLetGo, hold.OpTask:
-	case hold.OpFollow:
+	case lease.OpNone, lease.OpLetGo, lease.OpTask:
+	case lease.OpFollow:
 		from := sideOf(do.Peer.Host)
 		if p = &s.hosts[from].db; !s.connected(x, from) || !p.running || !p.primary {
 			return "partner's database cannot be reached", false
@@ -280,7 +280,7 @@ func (s *state) executeOp(x side, do hold.Do) (failure string, everything bool) 
 		}
 		d.peer = from
 		d.settled = len(d.log)
-	case hold.OpPromote:
+	case lease.OpPromote:
 		if !d.data {
 			return "no usable data", false
 		}
@@ -295,15 +295,15 @@ func (s *state) executeOp(x side, do hold.Do) (failure string, everything bool) 
 		}
 		d.running, d.primary, d.following, d.held, d.draining = true, true, false, !do.KeepReleased, false
 		d.peer, d.behind = sideOf(do.Peer.Host), false
-	case hold.OpHold:
+	case lease.OpHold:
 		d.held = true
-	case hold.OpReleaseCommits:
+	case lease.OpReleaseCommits:
 		d.held = false
 		s.flushLog(x)
-	case hold.OpHandOver:
+	case lease.OpHandOver:
 		everything = s.isReplicating(x) && len(p.log) == len(d.log)
 		d.kill()
-	case hold.OpStop:
+	case lease.OpStop:
 		d.kill()
 	}
 	return "", everything

@@ -1,6 +1,6 @@
 // Command model is a model checker for the protocol. It explores every combination of a few faults on one pair,
 // with leader changes and with lost, delayed, reordered and duplicated messages. The production code makes all
-// decisions (pair.Step, Record.Apply and hold.Step); the model supplies only messages, clocks and a small
+// decisions (pair.Step, Record.Apply and lease.Step); the model supplies only messages, clocks and a small
 // database.
 //
 // It checks for two primaries (G1), a promotion without every acknowledged commit (G2), decreasing epochs, a sole

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestModel explores a subset of what `make model` does.
@@ -129,7 +129,7 @@ func TestCalledWrongly(t *testing.T) {
 
 // TestPolicyChangesApply guards against a policy that Validate refuses, which would make its moves do nothing.
 func TestPolicyChangesApply(t *testing.T) {
-	if r := startState("shortened").record; r.Policy.Lease != lease || r.LongestLease != 2*lease {
+	if r := startState("shortened").record; r.Policy.Lease != leaseTicks || r.LongestLease != 2*leaseTicks {
 		t.Errorf("lease %v, longest lease %v", r.Policy.Lease, r.LongestLease)
 	}
 }

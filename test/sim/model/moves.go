@@ -279,9 +279,9 @@ func (s *state) isEnabled(v verb, x side) bool {
 	case resume:
 		return s.leader != nil && s.record.Mode != pair.ModeAutomatic
 	case shorter:
-		return s.leader != nil && s.record.Policy.Lease > lease
+		return s.leader != nil && s.record.Policy.Lease > leaseTicks
 	case longer:
-		return s.leader != nil && s.record.Policy.Lease == lease
+		return s.leader != nil && s.record.Policy.Lease == leaseTicks
 	case restore:
 		return s.record.Revision.Generation() == 0
 	default:

@@ -3,7 +3,7 @@ package main
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -28,9 +28,9 @@ func (s *state) submitRequest(v verb) {
 	case resume:
 		body(pair.SetMode{Mode: pair.ModeAutomatic})
 	case shorter:
-		body(pair.SetPolicy{Policy: validPolicy(lease)})
+		body(pair.SetPolicy{Policy: validPolicy(leaseTicks)})
 	case longer:
-		body(pair.SetPolicy{Policy: validPolicy(2 * lease)})
+		body(pair.SetPolicy{Policy: validPolicy(2 * leaseTicks)})
 	case restore:
 		s.restoreWitness()
 	default:
@@ -87,8 +87,8 @@ func (s *state) restoreWitness() {
 // failOperation makes an operation fail without any effect.
 func (s *state) failOperation(i *item) {
 	h := s.hosts[i.host]
-	if h.alive && h.start == i.start && h.op.ID == i.do.ID && h.op.Op != hold.OpNone {
-		s.mutableHost(i.host).op = hold.Do{}
-		s.stepAgent(i.host, hold.EngineDone{Op: i.do.Op, ID: i.do.ID, Err: "it failed"}, survives)
+	if h.alive && h.start == i.start && h.op.ID == i.do.ID && h.op.Op != lease.OpNone {
+		s.mutableHost(i.host).op = lease.Do{}
+		s.stepAgent(i.host, lease.EngineDone{Op: i.do.Op, ID: i.do.ID, Err: "it failed"}, survives)
 	}
 }

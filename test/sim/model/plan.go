@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -39,9 +39,9 @@ const (
 // Names of exported types in the tables below. TestFieldsExist checks every entry against the types.
 var (
 	lastReportType     = reflect.TypeFor[pair.LastReport]().Name()
-	responseType       = reflect.TypeFor[hold.WitnessResponse]().Name()
-	observationType    = reflect.TypeFor[hold.Observation]().Name()
-	partnerMessageType = reflect.TypeFor[hold.PartnerMessage]().Name()
+	responseType       = reflect.TypeFor[lease.WitnessResponse]().Name()
+	observationType    = reflect.TypeFor[lease.Observation]().Name()
+	partnerMessageType = reflect.TypeFor[lease.PartnerMessage]().Name()
 )
 
 // horizons maps "Type.field" to its horizon. The default is far.
@@ -133,8 +133,8 @@ var plans = makePlans()
 
 func makePlans() map[reflect.Type][]field {
 	all := map[reflect.Type][]field{}
-	for _, v := range []any{pair.Record{}, pair.Watch{}, pair.Report{}, hold.State{}, hold.File{}, hold.Mark{},
-		hold.PartnerMessage{}, hold.WitnessResponse{}} {
+	for _, v := range []any{pair.Record{}, pair.Watch{}, pair.Report{}, lease.State{}, lease.File{}, lease.Mark{},
+		lease.PartnerMessage{}, lease.WitnessResponse{}} {
 		all[reflect.TypeOf(v)] = appendPlan(nil, reflect.TypeOf(v), 0, "", "")
 	}
 	return all
@@ -175,11 +175,11 @@ func appendPlan(p []field, t reflect.Type, at uintptr, of, name string) []field 
 
 func measureOf(t reflect.Type, name string) measure {
 	switch t {
-	case reflect.TypeFor[hold.Instant](), reflect.TypeFor[pair.Instant]():
+	case reflect.TypeFor[lease.Instant](), reflect.TypeFor[pair.Instant]():
 		return instant
-	case reflect.TypeFor[hold.Revision](), reflect.TypeFor[pair.Revision]():
+	case reflect.TypeFor[lease.Revision](), reflect.TypeFor[pair.Revision]():
 		return revision
-	case reflect.TypeFor[hold.Epoch](), reflect.TypeFor[pair.Epoch]():
+	case reflect.TypeFor[lease.Epoch](), reflect.TypeFor[pair.Epoch]():
 		return epoch
 	case reflect.TypeFor[pair.Term]():
 		return term

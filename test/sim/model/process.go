@@ -1,8 +1,8 @@
 package main
 
 import (
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/test/sim/direct"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -37,12 +37,12 @@ func (s *state) processItem(i *item, d crashPoint) bool {
 			s.deferUntilThaw(i.host, i)
 			return d == survives
 		}
-		return s.stepAgent(i.host, hold.PartnerResponse{Sent: i.sent, Host: i.to.String(), Says: *i.partnerMsg}, d)
+		return s.stepAgent(i.host, lease.PartnerResponse{Sent: i.sent, Host: i.to.String(), Says: *i.partnerMsg}, d)
 	case exit:
 		if s.hosts[i.host].start != i.start {
 			return d == survives
 		}
-		return s.stepAgent(i.host, hold.EngineExited{Reason: "killed"}, d)
+		return s.stepAgent(i.host, lease.EngineExited{Reason: "killed"}, d)
 	case done:
 		return s.finishOp(i, d)
 	}
@@ -85,7 +85,7 @@ func (s *state) answerReport(i *item) {
 	}
 	for _, act := range acts {
 		content, ok := act.(pair.Answer)
-		if refusal, is := wire.Contested(content, i.sent); is && h.start == i.start {
+		if refusal, is := direct.Contested(content, i.sent); is && h.start == i.start {
 			s.enqueueItem(&item{kind: answer, host: i.host, start: i.start, refusal: &refusal})
 		}
 		if !ok || h.start != i.start {
@@ -97,7 +97,7 @@ func (s *state) answerReport(i *item) {
 			}
 			continue
 		}
-		msg := wire.Answer(i.host.String(), *record, next.term, content, next.watch.Released)
+		msg := direct.Answer(i.host.String(), *record, next.term, content, next.watch.Released)
 		msg.Sent = i.sent
 		s.enqueueItem(&item{kind: answer, host: i.host, start: i.start, answer: &msg})
 	}
@@ -177,7 +177,7 @@ func (s *state) applyCommand(i *item, entry pair.Term) (refused bool) {
 	}
 	operator := before.Procedure != nil &&
 		(before.Procedure.Kind == pair.KindSwitchover || before.Procedure.Kind == pair.KindForced)
-	released := s.hosts[sideOf(string(before.Primary))].file.Released >= hold.Epoch(before.Epoch)
+	released := s.hosts[sideOf(string(before.Primary))].file.Released >= lease.Epoch(before.Epoch)
 	if before.Right == pair.RightSole && !operator && !released {
 		s.violate("a sole right was superseded without an operator's request or a release")
 	}
@@ -229,7 +229,7 @@ func (s *state) deliverWitnessResponse(i *item, d crashPoint) bool {
 	}
 	if !h.managed {
 		h = s.mutableHost(i.host)
-		h.state = hold.New(h.side.String(), hold.File{Pair: "p1"}, false, hold.Mark{}, s.hostNow())
+		h.state = lease.New(h.side.String(), lease.File{Pair: "p1"}, false, lease.Mark{}, s.hostNow())
 		h.state.Incarnation, h.managed = h.incarnation(), true
 	}
 	return s.stepAgent(i.host, *i.answer, d)
@@ -244,8 +244,8 @@ func (s *state) deliverPartnerRequest(i *item, d crashPoint) bool {
 		s.deferUntilThaw(x, i)
 		return d == survives
 	}
-	req := hold.PartnerRequest{Host: i.host.String(), Says: *i.partnerMsg}
-	return s.stepAgentWithReply(x, req, d, func(r hold.PartnerMessage) {
+	req := lease.PartnerRequest{Host: i.host.String(), Says: *i.partnerMsg}
+	return s.stepAgentWithReply(x, req, d, func(r lease.PartnerMessage) {
 		s.enqueueItem(&item{kind: reply, host: i.host, to: x, start: i.start, sent: i.sent, partnerMsg: &r})
 	})
 }
@@ -253,7 +253,7 @@ func (s *state) deliverPartnerRequest(i *item, d crashPoint) bool {
 // finishOp applies an operation's effect, and notifies the agent that started it if that agent still runs.
 func (s *state) finishOp(i *item, d crashPoint) bool {
 	h := s.mutableHost(i.host)
-	current := h.alive && h.start == i.start && h.op.Op != hold.OpNone && h.op.ID == i.do.ID
+	current := h.alive && h.start == i.start && h.op.Op != lease.OpNone && h.op.ID == i.do.ID
 	if h.alive && h.start == i.start && !current {
 		return d == survives // canceled by its agent
 	}
@@ -263,7 +263,7 @@ func (s *state) finishOp(i *item, d crashPoint) bool {
 			s.delayItem(i)
 			return d == survives
 		}
-		end = &hold.EngineDone{Op: i.do.Op, ID: i.do.ID}
+		end = &lease.EngineDone{Op: i.do.Op, ID: i.do.ID}
 		end.Err, end.Everything = s.executeOp(i.host, i.do)
 		end.Older, end.KeepsCommits = end.Err == failedOlder, end.Err == failedKeeps
 		end.Engine = s.observeEngine(i.host)
@@ -276,26 +276,26 @@ func (s *state) finishOp(i *item, d crashPoint) bool {
 		s.deferUntilThaw(i.host, &item{kind: done, host: i.host, start: i.start, do: i.do, end: end})
 		return d == survives
 	}
-	h.op = hold.Do{}
+	h.op = lease.Do{}
 	return s.stepAgent(i.host, *end, d)
 }
 
-func (s *state) stepAgent(x side, ev hold.Event, d crashPoint) bool {
+func (s *state) stepAgent(x side, ev lease.Event, d crashPoint) bool {
 	return s.stepAgentWithReply(x, ev, d, nil)
 }
 
-// stepAgentWithReply runs hold.Step and executes its actions. It returns false if the agent should have crashed
+// stepAgentWithReply runs lease.Step and executes its actions. It returns false if the agent should have crashed
 // at a Save and emitted none.
-func (s *state) stepAgentWithReply(x side, ev hold.Event, d crashPoint, replies func(hold.PartnerMessage)) bool {
+func (s *state) stepAgentWithReply(x side, ev lease.Event, d crashPoint, replies func(lease.PartnerMessage)) bool {
 	if h := s.hosts[x]; !h.alive || h.frozen || !h.managed {
 		return d == survives
 	}
 	h := s.mutableHost(x)
-	var acts []hold.Action
-	h.state, acts = hold.Step(h.state, ev, s.hostNow())
+	var acts []lease.Action
+	h.state, acts = lease.Step(h.state, ev, s.hostNow())
 	var beat, partner bool
 	for _, act := range acts {
-		if save, ok := act.(hold.Save); ok && d != survives {
+		if save, ok := act.(lease.Save); ok && d != survives {
 			if d == afterSave {
 				s.saveFile(h, save.File)
 			}
@@ -304,27 +304,27 @@ func (s *state) stepAgentWithReply(x side, ev hold.Event, d crashPoint, replies 
 			return true
 		}
 		switch act := act.(type) {
-		case hold.Save:
+		case lease.Save:
 			s.saveFile(h, act.File)
-		case hold.Renew:
-			h.mark, h.fence, h.endless = hold.Mark(act), act.Until, act.Endless
-		case hold.Fence:
+		case lease.Renew:
+			h.mark, h.fence, h.endless = lease.Mark(act), act.Until, act.Endless
+		case lease.Fence:
 			s.logf("%v fences: %s", x, act.Why)
-			h.mark, h.fence, h.endless = hold.Mark{}, 0, false
+			h.mark, h.fence, h.endless = lease.Mark{}, 0, false
 			h.db.kill()
-		case hold.Do:
+		case lease.Do:
 			h.op = act
-			if act.Op != hold.OpNone {
+			if act.Op != lease.OpNone {
 				s.logf("%v: %v begins", x, act.Op)
 				s.enqueueItem(&item{kind: done, host: x, start: h.start, do: act})
 			}
-		case hold.SendWitness:
+		case lease.SendWitness:
 			beat = true
-		case hold.SendPartner:
+		case lease.SendPartner:
 			partner = true
-		case hold.ReplyPartner:
+		case lease.ReplyPartner:
 			replies(act.Says)
-		case hold.Note:
+		case lease.Note:
 			s.logf("%v: %s", x, act.Text)
 		}
 	}
@@ -338,7 +338,7 @@ func (s *state) stepAgentWithReply(x side, ev hold.Event, d crashPoint, replies 
 	return d == survives
 }
 
-func (s *state) saveFile(h *host, f hold.File) {
+func (s *state) saveFile(h *host, f lease.File) {
 	if h.known && (f.Epoch < h.file.Epoch || f.Released < h.file.Released || f.Revision < h.file.Revision) {
 		s.violate("the epoch file of %v went back", h.side)
 	}
@@ -355,14 +355,14 @@ func (s *state) advanceTime() {
 			h.fence = 0
 			h.db.cutOff()
 			s.logf("%v: the kernel closes the port", x)
-			s.stepAgent(x, hold.Fenced{Why: "right ran out"}, survives)
+			s.stepAgent(x, lease.Fenced{Why: "right ran out"}, survives)
 		}
 	}
 	s.stepLeader(pair.Tick{})
 	s.sendCloneHeartbeats()
 	for x := range s.count {
-		s.stepAgent(x, hold.EngineObserved{Engine: s.observeEngine(x)}, survives)
-		s.stepAgent(x, hold.Tick{}, survives)
+		s.stepAgent(x, lease.EngineObserved{Engine: s.observeEngine(x)}, survives)
+		s.stepAgent(x, lease.Tick{}, survives)
 		s.sendHeartbeat(x)
 		s.beatPartner(x)
 	}

@@ -31,7 +31,7 @@ func replicaFamilies() []*family {
 
 // startWithReplica turns an armed pair into the named start state with a third host.
 func (s *state) startWithReplica(name string) {
-	protection := pair.Protection{SpareAfter: lease, Strict: strings.HasPrefix(name, "strict")}
+	protection := pair.Protection{SpareAfter: leaseTicks, Strict: strings.HasPrefix(name, "strict")}
 	if strings.HasPrefix(name, "site-") {
 		protection.SiteLimit = siteLimit
 	}

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -37,7 +37,7 @@ func revertFamilies() []*family {
 
 // takeSnapshots keeps the hosts' epoch files, and logs the marks as the leader's next batch would.
 func (s *state) takeSnapshots() {
-	s.snapshots = &[2]hold.File{s.hosts[a].file, s.hosts[b].file}
+	s.snapshots = &[2]lease.File{s.hosts[a].file, s.hosts[b].file}
 	s.runSteps(3)
 	record := *s.record
 	record.Marks = s.leader.watch.Marks(&record)
@@ -64,6 +64,6 @@ func (s *state) historyOf(d *database) *lineage.History {
 // needsForcedFailover reports whether the primary is older than a pair that was not armed.
 func (s *state) needsForcedFailover() bool {
 	primary := s.hosts[sideOf(string(s.record.Primary))]
-	return primary.db.reverted && primary.file.Released == hold.Epoch(s.record.Epoch) &&
+	return primary.db.reverted && primary.file.Released == lease.Epoch(s.record.Epoch) &&
 		s.record.Right == pair.RightSole && s.record.Procedure == nil
 }

@@ -6,21 +6,21 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/test/sim/direct"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // The pair's timing in steps of one second, as short as the rules allow. A heartbeat is sent in each step, and a
 // fence may take its whole guard.
 const (
-	step    = time.Second
-	lease   = 3 * step
-	guard   = 1 * step
-	origin  = 1000 * step // no instant is 0, which means "never"
-	maxLate = 3           // delayed messages in flight at once
-	oldest  = 6 * step    // longest delay of a message; longer than any lease
-	maxLog  = 2           // writes on one copy only; more show nothing new
+	step       = time.Second
+	leaseTicks = 3 * step
+	guard      = 1 * step
+	origin     = 1000 * step // no instant is 0, which means "never"
+	maxLate    = 3           // delayed messages in flight at once
+	oldest     = 6 * step    // longest delay of a message; longer than any lease
+	maxLog     = 2           // writes on one copy only; more show nothing new
 )
 
 func policy(lease time.Duration) pair.Policy {
@@ -89,8 +89,8 @@ type state struct {
 	stall     bool // replication to the mirror is stalled
 	off       int8 // the host that an operator keeps off, -1: none
 	backup    *pair.Record
-	clone     *clone        // nil: none runs
-	snapshots *[2]hold.File // nil: no histories are reported, and no disk goes back
+	clone     *clone         // nil: none runs
+	snapshots *[2]lease.File // nil: no histories are reported, and no disk goes back
 	// glassBroken is set while the host that is off is kept so for a break glass.
 	glassBroken bool
 
@@ -121,13 +121,13 @@ type host struct {
 	start    int
 	boots    int // how often the machine was lost: each boot is another incarnation
 	sequence uint64
-	state    hold.State
-	file     hold.File // on disk
+	state    lease.State
+	file     lease.File // on disk
 	known    bool
-	mark     hold.Mark
-	fence    hold.Instant // when the kernel closes the port; 0: closed
+	mark     lease.Mark
+	fence    lease.Instant // when the kernel closes the port; 0: closed
 	endless  bool
-	op       hold.Do // the running operation
+	op       lease.Do // the running operation
 	// waiting holds the first item of each kind that arrived while the agent was frozen.
 	waiting  [exit + 1]*item
 	db       database
@@ -154,19 +154,19 @@ type item struct {
 	born       time.Duration
 	host       side // the sender or the recipient; for partner messages, the requester
 	start      int
-	sent       hold.Instant
+	sent       lease.Instant
 	receipt    pair.Instant
 	term       pair.Term
 	asks       bool // for a lease
 	report     *pair.Report
-	answer     *hold.WitnessResponse
-	refusal    *hold.Contested // instead of answer
-	partnerMsg *hold.PartnerMessage
+	answer     *lease.WitnessResponse
+	refusal    *lease.Contested // instead of answer
+	partnerMsg *lease.PartnerMessage
 	propose    *pair.Propose
-	do         hold.Do
-	end        *hold.EngineDone // the result, if the operation has finished
-	twice      bool             // a duplicate of an item that was already delivered
-	to         side             // the recipient of a partner request
+	do         lease.Do
+	end        *lease.EngineDone // the result, if the operation has finished
+	twice      bool              // a duplicate of an item that was already delivered
+	to         side              // the recipient of a partner request
 }
 
 func (i *item) String() string {
@@ -224,7 +224,7 @@ func (s *state) violate(format string, args ...any) {
 	}
 }
 
-func (s *state) hostNow() hold.Instant    { return hold.Instant(s.now) }
+func (s *state) hostNow() lease.Instant   { return lease.Instant(s.now) }
 func (s *state) witnessNow() pair.Instant { return pair.Instant(s.now) }
 
 // enqueueItem queues something for this instant, unless the link it takes is cut.
@@ -282,7 +282,7 @@ func newState() *state {
 	if err != nil {
 		panic(err)
 	}
-	record.Policy, record.LongestLease = policy(lease), lease
+	record.Policy, record.LongestLease = policy(leaseTicks), leaseTicks
 	s := &state{now: origin, record: &record, backup: &record, off: -1, count: 2, written: 1000}
 	for x := range s.count {
 		s.hosts[x] = &host{side: x, db: database{data: x == a, held: true, run: 1, peer: x.other()}}
@@ -301,9 +301,9 @@ func (s *state) startAgent(x side) {
 	h := s.mutableHost(x)
 	h.start++
 	h.alive, h.frozen, h.managed, h.waiting = true, false, h.known, [exit + 1]*item{}
-	h.state, h.op = hold.State{}, hold.Do{}
+	h.state, h.op = lease.State{}, lease.Do{}
 	if h.known {
-		h.state = hold.New(x.String(), h.file, true, h.mark, s.hostNow())
+		h.state = lease.New(x.String(), h.file, true, h.mark, s.hostNow())
 	}
 	if h.answered {
 		h.state = h.state.Answered()
@@ -318,7 +318,7 @@ func (s *state) killAgent(x side) {
 	h := s.mutableHost(x)
 	h.alive, h.frozen, h.waiting = false, false, [exit + 1]*item{}
 	h.start++
-	h.state, h.op = hold.State{}, hold.Do{}
+	h.state, h.op = lease.State{}, lease.Do{}
 }
 
 // loseEpochFile restarts a host's agent without its epoch file.
@@ -333,7 +333,7 @@ func (s *state) loseHost(x side) {
 	s.killAgent(x)
 	h := s.mutableHost(x)
 	h.db.kill()
-	h.mark, h.fence, h.endless = hold.Mark{}, 0, false
+	h.mark, h.fence, h.endless = lease.Mark{}, 0, false
 	h.answered = false
 	h.boots++
 }
@@ -367,11 +367,11 @@ func (s *state) sendHeartbeat(x side) {
 		return
 	}
 	h.sequence++
-	content := hold.Report{Engine: s.observeEngine(x)}
+	content := lease.Report{Engine: s.observeEngine(x)}
 	if h.managed {
 		content = h.state.Report(s.hostNow())
 	}
-	r := wire.Report(wire.Sender{Host: x.String(), Start: strconv.Itoa(h.start), Sequence: h.sequence,
+	r := direct.Report(direct.Sender{Host: x.String(), Start: strconv.Itoa(h.start), Sequence: h.sequence,
 		Incarnation: h.incarnation(), TermHeard: h.state.TermHeard, Member: s.placedMember(x)}, content)
 	r.KnowsReplicas, r.StopsIfFrozen = true, true
 	r.Member.SystemID = content.Engine.SystemID

@@ -5,13 +5,13 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/witnessd/witnessd/internal/hosthealth"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // action is something that can happen in a schedule. It does nothing if its precondition does not hold. An action that
-// also exists for real servers has the same name as in test/internal/action.
+// also exists for real servers has the same name as in test/action.
 type action struct {
 	name   string
 	kind   actionKind

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/test/need"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -22,7 +22,7 @@ func TestRestoredBeforeReplacementAndBreakGlass(t *testing.T) {
 		w.loseWitness()
 		w.powerOffHosts("c")
 		w.run(10 * time.Second)
-		w.hosts["a"].step(hold.Override{})
+		w.hosts["a"].step(lease.Override{})
 		w.run(5 * time.Second)
 		return backup
 	}
@@ -47,7 +47,7 @@ func TestRestoredBeforeReplacementAndBreakGlass(t *testing.T) {
 		w.cut("a", "c")
 		w.restore(backup, 0)
 		// No witness can keep a from resuming its break glass, so only its reports show that here.
-		a.hang[hold.OpPromote] = true
+		a.hang[lease.OpPromote] = true
 		a.editReport = func(r *pair.Report) { r.Serving = r.Override }
 		w.bootHosts("a", "b")
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -25,7 +25,7 @@ type agent struct {
 	frozen  bool
 	queued  []func() // what arrived while it was frozen
 	start   int
-	offset  hold.Instant
+	offset  lease.Instant
 	rate    float64
 	// kernel means that the fence is independent of the agent (docs/reference/fencing.md, level kernel): it blocks
 	// the port, and the database may keep running. Otherwise the agent kills the database.
@@ -35,11 +35,11 @@ type agent struct {
 	sequence      uint64
 	startName     string
 	linkAddress   string
-	schedule      reporting.Schedule[hold.Instant]
+	schedule      timing.Schedule[lease.Instant]
 	namedInterval time.Duration // as last announced by the witness
 	muted         bool          // the last answer withheld a pair
 	termHeard     uint64        // in the answer to the latest answered heartbeat, which was sent at termSent
-	termSent      hold.Instant
+	termSent      lease.Instant
 	lastBeat      time.Duration
 	lastLink      time.Duration
 	due           bool // a heartbeat was asked for
@@ -52,13 +52,13 @@ type agent struct {
 }
 
 func newAgent(e *env, name string) *agent {
-	return &agent{e: e, name: name, address: name, rate: 1, offset: hold.Instant(name[0]-'a'+1) * 1e11}
+	return &agent{e: e, name: name, address: name, rate: 1, offset: lease.Instant(name[0]-'a'+1) * 1e11}
 }
 
-func (a *agent) instant(t time.Duration) hold.Instant {
-	return a.offset + hold.Instant(float64(t)*a.rate)
+func (a *agent) instant(t time.Duration) lease.Instant {
+	return a.offset + lease.Instant(float64(t)*a.rate)
 }
-func (a *agent) now() hold.Instant { return a.instant(a.e.now) }
+func (a *agent) now() lease.Instant { return a.instant(a.e.now) }
 
 func (a *agent) incarnation() string { return fmt.Sprint(a.name, a.boots) }
 
@@ -70,7 +70,7 @@ func (a *agent) boot() {
 	a.start++
 	a.startName, a.linkAddress = fmt.Sprint(a.start), fmt.Sprintf("%s:%d", a.name, a.start)
 	a.alive, a.frozen, a.queued, a.due, a.dueLink = true, false, nil, false, false
-	a.schedule, a.namedInterval, a.termHeard, a.termSent = reporting.Schedule[hold.Instant]{}, 0, 0, 0
+	a.schedule, a.namedInterval, a.termHeard, a.termSent = timing.Schedule[lease.Instant]{}, 0, 0, 0
 	for _, h := range a.parts {
 		h.handleAgentStart()
 	}
@@ -93,7 +93,7 @@ func (a *agent) powerOff() {
 	a.killAgent()
 	for _, h := range a.parts {
 		h.db.kill()
-		h.mark, h.answered = hold.Mark{}, false
+		h.mark, h.answered = lease.Mark{}, false
 		h.fenceAt, h.endless = 0, false
 	}
 	a.boots++
@@ -134,7 +134,7 @@ func (a *agent) tickLoop(start int) {
 	}
 	if !a.frozen {
 		for _, h := range a.parts {
-			h.step(hold.Tick{})
+			h.step(lease.Tick{})
 		}
 		partnersDue := a.e.now-a.lastLink >= a.heartbeatInterval()
 		if a.reportDue() || partnersDue && a.schedule.Relaxed() && a.stateChanged() {
@@ -172,14 +172,14 @@ func (a *agent) reportDue() bool {
 }
 
 // cadence returns how often the agent must currently report to the witness.
-func (a *agent) cadence() (c reporting.Cadence) {
+func (a *agent) cadence() (c timing.Cadence) {
 	for _, h := range a.parts {
 		if t := h.state.File.Timing; h.managed && t.Heartbeat > 0 {
-			policy := reporting.Policy{Heartbeat: t.Heartbeat, Lease: t.Lease, Guard: t.Guard}
+			policy := timing.ReportPolicy{Heartbeat: t.Heartbeat, Lease: t.Lease, Guard: t.Guard}
 			c = c.Merge(policy.Cadence(a.namedInterval, a.muted || h.state.Urgent(a.now())))
 		}
 	}
-	return cmp.Or(c, reporting.Unpaired().Cadence(a.namedInterval, a.muted))
+	return cmp.Or(c, timing.Unpaired().Cadence(a.namedInterval, a.muted))
 }
 
 // stateChanged reports whether anything has changed since the last heartbeat.
@@ -204,10 +204,10 @@ func (a *agent) observeLoop(start int) {
 	if !a.frozen {
 		for _, h := range a.parts {
 			if h.judgeHealth(); h.db.hung {
-				h.step(hold.ObservationFailed{})
+				h.step(lease.ObservationFailed{})
 				continue
 			}
-			h.step(hold.EngineObserved{Engine: h.observe()})
+			h.step(lease.EngineObserved{Engine: h.observe()})
 		}
 	}
 	a.e.after(observeInterval, func() { a.observeLoop(start) })
@@ -241,7 +241,7 @@ func (a *agent) sendHeartbeat() {
 }
 
 // acknowledgeTerm takes the term of any answer, also of one that withholds every pair, as the real agent does.
-func (a *agent) acknowledgeTerm(term uint64, sent hold.Instant) {
+func (a *agent) acknowledgeTerm(term uint64, sent lease.Instant) {
 	if sent < a.termSent {
 		return
 	}
@@ -261,7 +261,7 @@ func (a *agent) schedulePartnerHeartbeats() {
 // partnerMessage is one pair's message to the partner's agent.
 type partnerMessage struct {
 	h   *host // of the agent that asks
-	msg hold.PartnerMessage
+	msg lease.PartnerMessage
 }
 
 // beatPartners sends each partner host a heartbeat for the pairs that they share.
@@ -270,14 +270,14 @@ func (a *agent) beatPartners() {
 		return
 	}
 	a.lastLink = a.e.now
-	callees := make([][]hold.Peer, 0, 4)
+	callees := make([][]lease.Peer, 0, 4)
 	for _, h := range a.parts {
 		callees = append(callees, h.state.Callees())
 	}
 	for _, p := range a.e.agents {
 		var words []partnerMessage
 		for i, h := range a.parts {
-			calls := slices.ContainsFunc(callees[i], func(c hold.Peer) bool { return c.Host == p.name })
+			calls := slices.ContainsFunc(callees[i], func(c lease.Peer) bool { return c.Host == p.name })
 			if p != a && h.managed && !h.isMuted() && calls {
 				words = append(words, partnerMessage{h, h.state.PartnerMessage()})
 			}
@@ -300,7 +300,7 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 				if h := words[i].h.w.hosts[p.name]; h != nil && h.managed && !h.isMuted() {
 					h.replies = nil
 					h.measureLag(&words[i].msg)
-					h.step(hold.PartnerRequest{Host: a.name, Says: words[i].msg})
+					h.step(lease.PartnerRequest{Host: a.name, Says: words[i].msg})
 					if h.replies != nil {
 						replies = append(replies, partnerMessage{words[i].h, *h.replies})
 						if asker := words[i].h; asker.releasedAt > sentAt && h.replies.Epoch <= asker.released {
@@ -322,13 +322,13 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 	})
 }
 
-func (a *agent) handlePartnerReplies(partner string, replies []partnerMessage, sent hold.Instant) {
+func (a *agent) handlePartnerReplies(partner string, replies []partnerMessage, sent lease.Instant) {
 	for i := range replies {
 		if h := replies[i].h; !h.isMuted() {
 			if replies[i].msg.Epoch > 0 && partner == h.file.Peer.Host {
 				h.partnerAnswered = max(h.partnerAnswered, a.e.now-a.toWorldTime(a.now().Sub(sent)))
 			}
-			h.step(hold.PartnerResponse{Sent: sent, Host: partner, Says: replies[i].msg})
+			h.step(lease.PartnerResponse{Sent: sent, Host: partner, Says: replies[i].msg})
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // bootClone boots a copy of the host's disk beside it (rule R17). The copy has an address of its own, the host's name
@@ -88,5 +88,5 @@ func (w *world) checkCopies(open int) {
 
 // isFencedCopy reports whether a copy has detected and reported that it is one, and runs no database.
 func (h *host) isFencedCopy() bool {
-	return h.file.Duplicate && !h.db.running && h.report().Complaint == hold.DuplicateMessage
+	return h.file.Duplicate && !h.db.running && h.report().Complaint == lease.DuplicateMessage
 }

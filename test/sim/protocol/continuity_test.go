@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // TestRestartDuringPromotion: "no loss is known" needs a server that has kept running until it accepts writes.
@@ -16,7 +16,7 @@ func TestRestartDuringPromotion(t *testing.T) {
 			b := w.hosts["b"]
 			w.run(time.Second)
 			w.hosts["a"].powerOff()
-			for limit := w.now + time.Minute; b.op.Op != hold.OpPromote && w.now < limit; {
+			for limit := w.now + time.Minute; b.op.Op != lease.OpPromote && w.now < limit; {
 				w.run(time.Millisecond)
 			}
 			if w.record.Cost.LossMore {

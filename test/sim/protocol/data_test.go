@@ -4,9 +4,9 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/lineage"
-	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -43,7 +43,7 @@ func (d *database) history() *lineage.History {
 	return h
 }
 
-func (d *database) observeData(e *hold.Observation) {
+func (d *database) observeData(e *lease.Observation) {
 	if !d.opaque || d.running {
 		e.History, e.UsedTimeline = d.history(), d.usedTimeline()
 	}
@@ -89,7 +89,7 @@ func (d *database) recovered() *lineage.History {
 
 // refusesPromotion is the engine's part of rule R27. It must never hit a copy that was not reverted, unless a commit's
 // wait was canceled.
-func (d *database) refusesPromotion(do hold.Do) bool {
+func (d *database) refusesPromotion(do lease.Do) bool {
 	older := !d.primary && (d.recovered().Lacks(do.Mark) || d.recovered().Predates(do.Mark))
 	if w := d.h.w; older && !w.reverted && !w.hasCanceled {
 		w.violate("R27: a mark refuses the promotion of %s, although no disk went back", d.h.name)
@@ -99,7 +99,7 @@ func (d *database) refusesPromotion(do hold.Do) bool {
 
 // refusesRejoin is the engine's part of rule R28. It too must never hit an ordinary rejoin. The mark of a
 // canceled commit can arrive after the promotion, and then protects that commit like any other.
-func (d *database) refusesRejoin(do hold.Do, p *database) bool {
+func (d *database) refusesRejoin(do lease.Do, p *database) bool {
 	w := d.h.w
 	isMarked := lineage.WouldDiscard(d.recovered(), p.recovered(), do.Keep[:]...)
 	keeps := isMarked || (do.Joined && p.recovered().Lacks(d.recovered().End()))
@@ -113,7 +113,7 @@ func (d *database) refusesRejoin(do hold.Do, p *database) bool {
 
 // checkDiscard checks that an automatic rejoin gives up no acknowledged write, unless its loss was accepted. After a site
 // failover no operator has seen that loss, so the engine must keep the writes in files and warn.
-func (w *world) checkDiscard(do hold.Do, d, primary *database) {
+func (w *world) checkDiscard(do lease.Do, d, primary *database) {
 	c := w.record.Cost
 	if c != nil && c.Kind == pair.KindSiteFailover && uint64(d.h.opEpoch) == uint64(w.record.Epoch) &&
 		slices.ContainsFunc(d.log, func(id int) bool { return w.forgiven[id] && !primary.hasWrite(id) }) {
@@ -130,7 +130,7 @@ func (w *world) checkDiscard(do hold.Do, d, primary *database) {
 func (r *leadership) logMarks() {
 	all := r.e.now >= r.nextMarks
 	if all {
-		r.nextMarks = r.e.now + reporting.MarkInterval(len(r.leaders))
+		r.nextMarks = r.e.now + timing.MarkInterval(len(r.leaders))
 	}
 	for i, l := range r.leaders {
 		if w := r.e.pairs[i]; !r.deposed && (all || l.watch.MarksAreUrgent(&w.record, w.record.Marks, r.instant())) {

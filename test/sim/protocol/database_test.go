@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // database is a replicated log with the behaviour that agent/engine asks for, and with the faults that a real
@@ -39,7 +39,7 @@ type database struct {
 	strict bool
 
 	branch        uint64 // the last that it began
-	usedElsewhere uint64 // hold.Do.UsedTimeline of its last promotion
+	usedElsewhere uint64 // lease.Do.UsedTimeline of its last promotion
 	opaque        bool   // its history is unknown while it is stopped
 
 	damagedAt time.Duration // when it was last wiped or reverted
@@ -76,8 +76,8 @@ func (d *database) isPrefixOf(other *database) bool {
 }
 
 // observeState returns the result of a health check.
-func (d *database) observeState() hold.Observation {
-	e := hold.Observation{
+func (d *database) observeState() lease.Observation {
+	e := lease.Observation{
 		Began: d.h.now(), Running: d.running, Run: strconv.Itoa(d.run), Position: uint64(len(d.log)),
 		Promotable: d.data, LossBound: d.bound, NeedsRelease: d.strict, UpgradePending: d.pending,
 	}
@@ -90,29 +90,29 @@ func (d *database) observeState() hold.Observation {
 	if !d.running {
 		return e
 	}
-	e.Role = hold.RoleMirror
+	e.Role = lease.RoleMirror
 	if p := d.h.w.hosts[d.upstream]; p != nil {
 		e.Following = d.following && p.db.attachedMirror() == d
 	}
 	if d.primary {
-		e.Role, e.Following = hold.RolePrimary, false
+		e.Role, e.Following = lease.RolePrimary, false
 		if m := d.attachedMirror(); m != nil {
 			e.MirrorAttached, e.MirrorFlushed = true, uint64(len(m.log))
 		}
-		e.Commits, e.Warnings = hold.CommitsAlone, d.listWarnings()
+		e.Commits, e.Warnings = lease.CommitsAlone, d.listWarnings()
 		e.Waiting, e.CanceledWaits = d.listWaiting(), d.hasCanceledWaits()
 		switch {
 		case d.alone:
-			e.Commits = hold.CommitsUnknown
+			e.Commits = lease.CommitsUnknown
 		case d.held:
-			e.Commits = hold.CommitsHeld
+			e.Commits = lease.CommitsHeld
 		}
 	}
 	if d.h.w.modelsReplicas() {
 		d.observeReplication(&e)
 	}
 	if d.refuses {
-		e = hold.Observation{
+		e = lease.Observation{
 			Began: e.Began, Running: true, Run: e.Run, Role: e.Role, SystemID: e.SystemID,
 			Refused: "password authentication failed", LossBound: e.LossBound, NeedsRelease: e.NeedsRelease,
 		}
@@ -187,14 +187,14 @@ func (d *database) wipe() {
 }
 
 // opBlocked reports whether an operation cannot finish yet, like a call to a real engine that does not return.
-func (d *database) opBlocked(op hold.Op, peer string) bool {
+func (d *database) opBlocked(op lease.Op, peer string) bool {
 	if d.disk.blocks(op) {
 		return true
 	}
 	switch op {
-	case hold.OpHold, hold.OpReleaseCommits, hold.OpPromote:
+	case lease.OpHold, lease.OpReleaseCommits, lease.OpPromote:
 		return d.hung && d.running
-	case hold.OpHandOver:
+	case lease.OpHandOver:
 		if d.hung {
 			return true
 		}
@@ -208,10 +208,10 @@ func (d *database) opBlocked(op hold.Op, peer string) bool {
 }
 
 // beginOp starts an operation. A clone or a rewind makes the copy unusable until it finishes.
-func (d *database) beginOp(do hold.Do) {
+func (d *database) beginOp(do lease.Do) {
 	d.beginTask(do.Task)
 	p := d.h.w.hosts[do.Peer.Host]
-	if do.Op != hold.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || !d.needsRebuild(do, p.db) ||
+	if do.Op != lease.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || !d.needsRebuild(do, p.db) ||
 		d.refusesRejoin(do, p.db) {
 		return
 	}
@@ -228,20 +228,20 @@ func (d *database) canReach(p *host) bool {
 func (d *database) isForeign(other *database) bool { return d.data && d.system != other.system }
 
 // executeOp applies the effect of an operation.
-func (d *database) executeOp(do hold.Do) (failure string, everything, foreign bool) {
+func (d *database) executeOp(do lease.Do) (failure string, everything, foreign bool) {
 	op, peer := do.Op, do.Peer.Host
 	p := d.h.w.hosts[peer]
-	if d.pending && (op == hold.OpFollow || op == hold.OpPromote) {
+	if d.pending && (op == lease.OpFollow || op == lease.OpPromote) {
 		return "an upgrade is pending", false, false
 	}
-	if d.refuses && (op == hold.OpFollow || op == hold.OpPromote || op == hold.OpHold) {
+	if d.refuses && (op == lease.OpFollow || op == lease.OpPromote || op == lease.OpHold) {
 		return "the login is refused", false, false
 	}
 	switch op {
-	case hold.OpNone, hold.OpLetGo:
-	case hold.OpTask:
+	case lease.OpNone, lease.OpLetGo:
+	case lease.OpTask:
 		return d.finishTask(do), false, false
-	case hold.OpFollow:
+	case lease.OpFollow:
 		switch {
 		case p == nil || !d.canReach(p):
 			return "partner's database cannot be reached", false, false
@@ -261,7 +261,7 @@ func (d *database) executeOp(do hold.Do) (failure string, everything, foreign bo
 		d.running, d.primary, d.following, d.upstream, d.held = true, false, true, peer, true
 		d.async, d.delay = do.Async, do.Delay
 		d.data, d.system, d.done = true, p.db.system, len(d.log)
-	case hold.OpPromote:
+	case lease.OpPromote:
 		if !d.data {
 			return "no usable data", false, false
 		}
@@ -275,16 +275,16 @@ func (d *database) executeOp(do hold.Do) (failure string, everything, foreign bo
 		alone, released := do.Alone && !d.primary, do.KeepReleased && d.primary
 		d.promote(peer)
 		d.alone, d.held = alone, !released
-	case hold.OpHold:
+	case lease.OpHold:
 		d.held, d.peer, d.alone = true, peer, false
-	case hold.OpReleaseCommits:
+	case lease.OpReleaseCommits:
 		d.held, d.alone = false, false
 		d.flush()
-	case hold.OpHandOver:
+	case lease.OpHandOver:
 		m := d.attachedMirror()
 		everything = m != nil && len(m.log) == len(d.log)
 		d.kill()
-	case hold.OpStop:
+	case lease.OpStop:
 		d.stoppedWaiting = d.running && d.primary && (d.held || d.alone) && d.attachedMirror() == nil
 		d.kill()
 	}

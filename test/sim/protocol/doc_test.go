@@ -1,5 +1,5 @@
 // Package protocol is a deterministic simulation of the two pure halves of the protocol: pair.Step and
-// Record.Apply on the witness, and hold.Step on the hosts. It simulates pairs, agents, replicated databases,
+// Record.Apply on the witness, and lease.Step on the hosts. It simulates pairs, agents, replicated databases,
 // leader changes, and a network whose links can be cut in each direction.
 //
 // Scenarios use one pair and exact times, with one file per topic. TestExplore runs random schedules, which one

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -20,11 +20,11 @@ func TestEngineTrouble(t *testing.T) {
 		}},
 		{"database hangs while an operation runs: failed over", func(t *testing.T, w *world) {
 			a := w.hosts["a"]
-			a.hang[hold.OpHold] = true
+			a.hang[lease.OpHold] = true
 			a.killAgent()
 			w.run(100 * time.Millisecond)
 			a.boot() // a new start proves again that commits are held
-			if !w.runUntil(10*time.Second, func() bool { return a.op.Op == hold.OpHold }) {
+			if !w.runUntil(10*time.Second, func() bool { return a.op.Op == lease.OpHold }) {
 				t.Fatal("commits were never held")
 			}
 			a.db.hung = true
@@ -44,21 +44,21 @@ func TestEngineTrouble(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"promotion hangs: the old primary takes over again", func(t *testing.T, w *world) {
-			w.hosts["b"].hang[hold.OpPromote] = true
+			w.hosts["b"].hang[lease.OpPromote] = true
 			w.hosts["a"].crash()
 			from := w.now
 			w.run(100 * time.Second)
 			w.servedBy(t, "a", from+time.Millisecond, 90*time.Second)
-			w.hosts["b"].hang = map[hold.Op]bool{}
+			w.hosts["b"].hang = map[lease.Op]bool{}
 			w.armedAgain(t)
 		}},
 		{"promotion fails twice: released, the old primary takes over again", func(t *testing.T, w *world) {
-			w.hosts["b"].fail[hold.OpPromote] = 1 << 30
+			w.hosts["b"].fail[lease.OpPromote] = 1 << 30
 			w.hosts["a"].crash()
 			from := w.now
 			w.run(30 * time.Second)
 			w.servedBy(t, "a", from+time.Millisecond, 15*time.Second)
-			delete(w.hosts["b"].fail, hold.OpPromote)
+			delete(w.hosts["b"].fail, lease.OpPromote)
 			w.armedAgain(t)
 		}},
 		{"commits are released slowly while the mirror catches up: not armed before they are held again",
@@ -67,13 +67,13 @@ func TestEngineTrouble(t *testing.T) {
 				// While that is in progress, the mirror confirms everything.
 				w.hosts["b"].db.stalled = w.now + 2600*time.Millisecond
 				w.hosts["a"].slow = 100 // 1 s to release commits
-				if !w.runUntil(10*time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpReleaseCommits }) {
+				if !w.runUntil(10*time.Second, func() bool { return w.hosts["a"].op.Op == lease.OpReleaseCommits }) {
 					t.Fatal("not exposed")
 				}
 				if w.runUntil(900*time.Millisecond, func() bool { return w.record.Armed() }) {
 					t.Error("armed while commits were being released")
 				}
-				w.runUntil(5*time.Second, func() bool { return w.hosts["a"].op.Op != hold.OpReleaseCommits })
+				w.runUntil(5*time.Second, func() bool { return w.hosts["a"].op.Op != lease.OpReleaseCommits })
 				w.hosts["a"].slow = 1
 				if w.record.Armed() && !w.hosts["a"].db.held {
 					w.hosts["b"].db.stalled = w.now + time.Hour
@@ -86,15 +86,15 @@ func TestEngineTrouble(t *testing.T) {
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(time.Second)
 			w.hosts["b"].crash()
-			w.hosts["a"].fail[hold.OpHold] = 1
+			w.hosts["a"].fail[lease.OpHold] = 1
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
-			w.runUntil(20*time.Second, func() bool { return w.hosts["a"].fail[hold.OpHold] == 0 })
-			w.hosts["a"].fail[hold.OpStop] = 0
+			w.runUntil(20*time.Second, func() bool { return w.hosts["a"].fail[lease.OpHold] == 0 })
+			w.hosts["a"].fail[lease.OpStop] = 0
 			w.armedAgain(t)
 			w.hosts["a"].killAgent()
-			w.hosts["a"].fail[hold.OpHold] = 1
+			w.hosts["a"].fail[lease.OpHold] = 1
 			w.hosts["a"].boot()
-			if !w.runUntil(5*time.Second, func() bool { return w.hosts["a"].fail[hold.OpHold] == 0 }) {
+			if !w.runUntil(5*time.Second, func() bool { return w.hosts["a"].fail[lease.OpHold] == 0 }) {
 				t.Fatal("OpHold was not tried")
 			}
 			from := w.now
@@ -129,7 +129,7 @@ func TestEngineTrouble(t *testing.T) {
 		}},
 		{"database of an exposed primary dies: restarted in place however often it fails", func(t *testing.T, w *world) {
 			w.loseMirror(t)
-			w.hosts["a"].fail[hold.OpPromote] = 4
+			w.hosts["a"].fail[lease.OpPromote] = 4
 			from := w.now
 			w.hosts["a"].crash()
 			w.run(20 * time.Second)

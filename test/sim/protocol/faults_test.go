@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -202,17 +202,17 @@ func hangDatabase(s *schedule, r *rand.Rand) {
 
 func repairDatabase(s *schedule, r *rand.Rand) {
 	h := s.anyPart(r)
-	h.db.hung, h.db.disk, h.hang, h.slow = false, disk{}, map[hold.Op]bool{}, 1
+	h.db.hung, h.db.disk, h.hang, h.slow = false, disk{}, map[lease.Op]bool{}, 1
 }
 
 func stallStandby(maxMillis int) func(*schedule, *rand.Rand) {
 	return func(s *schedule, r *rand.Rand) { s.anyPart(r).db.stalled = s.now + randomMillis(r, 0, maxMillis) }
 }
 
-func (s *schedule) anyOp(r *rand.Rand) hold.Op {
-	op := hold.Op(1 + r.IntN(int(hold.OpStop)))
+func (s *schedule) anyOp(r *rand.Rand) lease.Op {
+	op := lease.Op(1 + r.IntN(int(lease.OpStop)))
 	if s.has(procedures) && r.IntN(3) == 0 {
-		op = hold.OpTask
+		op = lease.OpTask
 	}
 	s.logf("drawn: %v", op)
 	return op
@@ -232,7 +232,7 @@ func wipeStandby(s *schedule, r *rand.Rand) {
 
 func (h *host) wipe() {
 	h.db.wipe()
-	h.w.after(time.Millisecond, func() { h.receive(func() { h.step(hold.EngineExited{Reason: "wiped"}) }) })
+	h.w.after(time.Millisecond, func() { h.receive(func() { h.step(lease.EngineExited{Reason: "wiped"}) }) })
 }
 
 // loseEpochFiles loses one or all of a host's epoch files, and restarts its agent.
@@ -250,7 +250,7 @@ func loseEpochFiles(s *schedule, r *rand.Rand) {
 func loseMarks(s *schedule, r *rand.Rand) {
 	a := s.anyAgent(r)
 	for _, h := range a.parts {
-		h.mark, h.answered = hold.Mark{}, false
+		h.mark, h.answered = lease.Mark{}, false
 	}
 	if r.IntN(2) == 0 {
 		a.restart()

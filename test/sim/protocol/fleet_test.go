@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/witnessd/witnessd/witnessd/admission"
 	"github.com/witnessd/witnessd/witnessd/campaign"
-	"github.com/witnessd/witnessd/witnessd/fleettest"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -29,7 +29,7 @@ type entry struct {
 // orders is one leader's volatile campaign state.
 type orders struct {
 	watches  map[string]campaign.Watch
-	schedule fleettest.Schedule
+	schedule admission.Schedule
 	// seen is what it had applied when it was deposed.
 	seen []campaign.Campaign
 }
@@ -37,7 +37,7 @@ type orders struct {
 // advanceCampaigns runs one round of a leader, which may have been deposed without knowing it.
 func (f *fleet) advanceCampaigns(r *leadership) {
 	if r.orders.watches == nil {
-		r.orders.watches, r.orders.schedule = map[string]campaign.Watch{}, fleettest.NewSchedule(r.instant())
+		r.orders.watches, r.orders.schedule = map[string]campaign.Watch{}, admission.NewSchedule(r.instant())
 	}
 	if r.instant() >= r.orders.schedule.Next {
 		f.startDue(r)
@@ -189,20 +189,20 @@ func (r *leadership) observePair(w *world) campaign.Pair {
 	return campaign.Pair{Record: w.recordOf(l), Watch: l.watch}
 }
 
-func (r *leadership) observeFleet() fleettest.View {
+func (r *leadership) observeFleet() admission.View {
 	var drilled []pair.Record
 	for i, w := range r.e.pairs {
 		if l := r.leaders[i]; w.recordOf(l).Drill != nil || l.startsDrill {
 			drilled = append(drilled, w.recordOf(l))
 		}
 	}
-	v := fleettest.View{Now: r.instant(), Wall: r.e.now.Milliseconds(), Drilled: slices.Values(drilled)}
+	v := admission.View{Now: r.instant(), Wall: r.e.now.Milliseconds(), Drilled: slices.Values(drilled)}
 	return v.WithCampaigns(r.appliedCampaigns())
 }
 
 // admitRequest applies the rules beyond the pair to an operator's request.
 func (w *world) admitRequest(req pair.AdminRequest) *pair.Refusal {
-	return fleettest.Admit(w.leader.observeFleet(), w.leader.observePair(w), fleettest.Request{Wish: req}).Refusal()
+	return admission.Admit(w.leader.observeFleet(), w.leader.observePair(w), admission.Request{Wish: req}).Refusal()
 }
 
 // startDue starts the drills and failbacks whose windows are open.
@@ -211,7 +211,7 @@ func (f *fleet) startDue(r *leadership) {
 	for _, w := range f.s.pairs {
 		pairs = append(pairs, new(r.observePair(w)))
 	}
-	next, acts, _ := fleettest.Due(r.observeFleet(), r.orders.schedule, pairs)
+	next, acts, _ := admission.Due(r.observeFleet(), r.orders.schedule, pairs)
 	r.orders.schedule = next
 	for _, a := range acts {
 		f.s.logf("due: %+v", a)

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -83,12 +83,12 @@ func TestForcedFailover(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"leased primary whose agent asks for leases and does not release", func(t *testing.T, w *world) {
-			w.hosts["a"].hang[hold.OpHandOver], w.hosts["a"].hang[hold.OpStop] = true, true
+			w.hosts["a"].hang[lease.OpHandOver], w.hosts["a"].hang[lease.OpStop] = true, true
 			from := w.now
 			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
 			w.run(20 * time.Second)
 			w.servedBy(t, "b", from, 12*time.Second)
-			w.hosts["a"].hang = map[hold.Op]bool{}
+			w.hosts["a"].hang = map[lease.Op]bool{}
 			w.armedAgain(t)
 		}},
 		{"new primary is reporting but receives nothing: the old one takes over again within a lease or two",
@@ -211,7 +211,7 @@ func TestForcedFailover(t *testing.T) {
 			}},
 		{"mirror that missed the end of a forced failover grants leases again", func(t *testing.T, w *world) {
 			w.hosts["a"].freeze()
-			w.hosts["b"].fail[hold.OpPromote] = 1
+			w.hosts["b"].fail[lease.OpPromote] = 1
 			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
 			w.hosts["b"].db.data = false // it cannot be promoted, so that the procedure fails
 			if !w.runUntil(10*time.Second, func() bool {

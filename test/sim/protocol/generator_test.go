@@ -5,8 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/reporting"
-	"github.com/witnessd/witnessd/internal/timing"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -190,6 +189,6 @@ func (s *schedule) randomizeTiming(r *rand.Rand) {
 		rhythm: 40 * time.Millisecond, pace: 0.05 + r.Float64(),
 	}
 	if r.IntN(2) == 1 { // as in a large fleet with an overloaded leader
-		s.reportInterval, s.slots = reporting.Interval([]int{600, 1500, 4000, 10_000}[s.r.IntN(4)]), 1
+		s.reportInterval, s.slots = timing.ReportInterval([]int{600, 1500, 4000, 10_000}[s.r.IntN(4)]), 1
 	}
 }

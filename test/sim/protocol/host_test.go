@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/hosthealth"
-	"github.com/witnessd/witnessd/internal/lineage"
-	"github.com/witnessd/witnessd/internal/task"
-	"github.com/witnessd/witnessd/test/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
+	"github.com/witnessd/witnessd/test/sim/direct"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -19,30 +19,30 @@ import (
 type host struct {
 	*agent
 	w        *world
-	state    hold.State
-	reported hold.Report // in the last heartbeat
+	state    lease.State
+	reported lease.Report // in the last heartbeat
 	// managed means that the agent knows of a pair for its instance.
 	managed bool
 	letGo   bool // the pair was removed, along with its kernel rule
 	// missedUpgrade means that the pair was upgraded while this host was not part of it, or left before its clone.
 	missedUpgrade bool
 
-	file  hold.File // on disk
+	file  lease.File // on disk
 	known bool
-	mark  hold.Mark
+	mark  lease.Mark
 	// answered means that the witness has answered in this boot. Like the mark, it survives a restart of the agent.
 	answered bool
 
 	db         *database
-	fenceAt    hold.Instant // 0: none
+	fenceAt    lease.Instant // 0: none
 	endless    bool
 	timed      bool // the fence's timer runs
-	replies    *hold.PartnerMessage
+	replies    *lease.PartnerMessage
 	promise    grant // the longest lease that it has granted as a mirror
 	promisedTo string
 	promisedAt time.Duration
 	assumedEnd time.Duration // of the promise that its agent's start has to assume (rule R7)
-	released   hold.Epoch    // from which it last stepped down, even if its disk has gone back since
+	released   lease.Epoch   // from which it last stepped down, even if its disk has gone back since
 	releasedAt time.Duration
 	// epochAtDecision is the epoch in its last report when the leader made its latest proposal.
 	epochAtDecision pair.Epoch
@@ -50,9 +50,9 @@ type host struct {
 	part      part
 	meter     lagMeter
 	verdict   hosthealth.Verdict // the last that the agent was given
-	mirrorLag hold.LagTracker
+	mirrorLag lease.LagTracker
 	settings  pair.Revision // of the shared settings that it has applied
-	idleUntil hold.Instant  // see checkNext
+	idleUntil lease.Instant // see checkNext
 	// Send times of the last requests that the witness and the partner have answered since the agent started.
 	witnessAnswered, partnerAnswered time.Duration
 
@@ -60,12 +60,12 @@ type host struct {
 	examined    lineage.Examination
 	foundNoLoss bool
 
-	op       hold.Do
+	op       lease.Do
 	opNumber int
-	opEpoch  hold.Epoch       // in which the last operation began
-	fail     map[hold.Op]int  // how many of the next operations of a kind fail
-	hang     map[hold.Op]bool // operations of these kinds hang
-	slow     float64          // how many times longer than usual operations take
+	opEpoch  lease.Epoch       // in which the last operation began
+	fail     map[lease.Op]int  // how many of the next operations of a kind fail
+	hang     map[lease.Op]bool // operations of these kinds hang
+	slow     float64           // how many times longer than usual operations take
 	// late reports whether a canceled or failed operation takes effect anyway; nil: never.
 	late     func() bool
 	sessions sessionFence
@@ -76,7 +76,7 @@ type host struct {
 }
 
 func newHost(w *world, name string) *host {
-	h := &host{agent: w.agentOf(name), w: w, slow: 1, fail: map[hold.Op]int{}, hang: map[hold.Op]bool{}}
+	h := &host{agent: w.agentOf(name), w: w, slow: 1, fail: map[lease.Op]int{}, hang: map[lease.Op]bool{}}
 	h.db = &database{h: h, run: 1, held: true, system: "x"}
 	h.agent.parts = append(h.agent.parts, h)
 	w.hosts[name] = h
@@ -88,19 +88,19 @@ func newHost(w *world, name string) *host {
 // handleAgentStart handles a start of the agent. The previous run's engine-level fence is gone, but its mark
 // remains.
 func (h *host) handleAgentStart() {
-	h.op, h.part.report = hold.Do{}, pair.DrillReport{}
+	h.op, h.part.report = lease.Do{}, pair.DrillReport{}
 	if !h.kernel {
 		h.fenceAt, h.endless = 0, false
 	}
 	h.managed = h.known
 	if h.known {
-		h.state, h.assumedEnd = hold.New(h.name, h.file, true, h.mark, h.now()), h.w.now+h.file.Longest
+		h.state, h.assumedEnd = lease.New(h.name, h.file, true, h.mark, h.now()), h.w.now+h.file.Longest
 	}
 	if h.answered {
 		h.state = h.state.Answered()
 	}
 	h.state.Incarnation, h.meter, h.idleUntil = h.incarnation(), lagMeter{}, 0
-	h.mirrorLag, h.foundNoLoss, h.verdict = hold.LagTracker{}, false, hosthealth.Verdict{}
+	h.mirrorLag, h.foundNoLoss, h.verdict = lease.LagTracker{}, false, hosthealth.Verdict{}
 	h.witnessAnswered, h.partnerAnswered = -time.Hour, -time.Hour
 }
 
@@ -108,14 +108,14 @@ func (h *host) id() pair.HostID { return pair.HostID(h.name) }
 
 // adoptPair starts managing a pair for which the agent has no epoch file.
 func (h *host) adoptPair() {
-	h.state = hold.New(h.name, hold.File{Pair: string(h.w.record.ID)}, false, hold.Mark{}, h.now())
+	h.state = lease.New(h.name, lease.File{Pair: string(h.w.record.ID)}, false, lease.Mark{}, h.now())
 	h.state.Incarnation, h.managed, h.letGo = h.incarnation(), true, false
 	h.verdict = hosthealth.Verdict{}
 }
 
 // loseFile loses the epoch file; the agent notices at its next start.
 func (h *host) loseFile() {
-	h.file, h.known = hold.File{}, false
+	h.file, h.known = lease.File{}, false
 	h.w.logf("epoch file of %s lost", h.name)
 }
 
@@ -145,8 +145,8 @@ func (h *host) handleAnswer(a answer) {
 
 // forgetPair drops a pair that no longer names this host.
 func (h *host) forgetPair() {
-	h.step(hold.Forget{Superseded: string(h.w.record.Primary) != h.name})
-	h.file, h.known, h.mark, h.managed, h.letGo = hold.File{}, false, hold.Mark{}, false, true
+	h.step(lease.Forget{Superseded: string(h.w.record.Primary) != h.name})
+	h.file, h.known, h.mark, h.managed, h.letGo = lease.File{}, false, lease.Mark{}, false, true
 }
 
 // watchFence sets a timer for the end of the right. The timer depends on the agent's process for its own fence, but
@@ -185,16 +185,16 @@ func (h *host) fireFence() {
 		h.db.kill()
 	}
 	if h.alive {
-		h.receive(func() { h.step(hold.Fenced{Why: "right ran out"}) })
+		h.receive(func() { h.step(lease.Fenced{Why: "right ran out"}) })
 	}
 }
 
-func (h *host) step(ev hold.Event) {
+func (h *host) step(ev lease.Event) {
 	if !h.alive || !h.managed {
 		return
 	}
-	var acts []hold.Action
-	h.state, acts = hold.Step(h.state, ev, h.now())
+	var acts []lease.Action
+	h.state, acts = lease.Step(h.state, ev, h.now())
 	h.updateSessions()
 	if h.w.sites {
 		h.answered = h.state.WitnessAnswered()
@@ -202,34 +202,34 @@ func (h *host) step(ev hold.Event) {
 	}
 	for _, a := range acts {
 		switch a := a.(type) {
-		case hold.Save:
+		case lease.Save:
 			h.saveFile(a.File)
-		case hold.Renew:
-			h.mark = hold.Mark(a)
+		case lease.Renew:
+			h.mark = lease.Mark(a)
 			h.fenceAt, h.endless = a.Until, a.Endless
 			h.w.checkRenew(h, a)
 			h.watchFence()
-		case hold.Fence:
+		case lease.Fence:
 			h.w.logf("%s fences: %s", h.name, a.Why)
-			h.fenceAt, h.mark, h.endless = 0, hold.Mark{}, false
+			h.fenceAt, h.mark, h.endless = 0, lease.Mark{}, false
 			h.db.kill()
-		case hold.Do:
+		case lease.Do:
 			h.startOp(a)
-		case hold.SendWitness:
+		case lease.SendWitness:
 			h.scheduleHeartbeat()
-		case hold.SendPartner:
+		case lease.SendPartner:
 			h.schedulePartnerHeartbeats()
-		case hold.ReplyPartner:
+		case lease.ReplyPartner:
 			msg := a.Says
 			h.replies = &msg
-		case hold.Note:
+		case lease.Note:
 			h.w.logf("%s: %s", h.name, a.Text)
 		}
 	}
 }
 
 // saveFile writes the epoch file, which must never move backward (rule R7).
-func (h *host) saveFile(f hold.File) {
+func (h *host) saveFile(f lease.File) {
 	if h.known && (f.Epoch < h.file.Epoch || f.Revision < h.file.Revision || f.Released < h.file.Released) {
 		h.w.violate("the epoch file of %s goes back from epoch %d revision %d to epoch %d revision %d", h.name,
 			h.file.Epoch, h.file.Revision, f.Epoch, f.Revision)
@@ -249,30 +249,30 @@ func (h *host) saveFile(f hold.File) {
 }
 
 // report returns the agent's report, even if it knows of no pair.
-func (h *host) report() hold.Report {
+func (h *host) report() lease.Report {
 	if h.managed {
 		return h.state.Report(h.now())
 	}
-	return hold.Report{Engine: h.db.observeState()}
+	return lease.Report{Engine: h.db.observeState()}
 }
 
 // observe runs a health check, and adds what the agent measures.
-func (h *host) observe() hold.Observation {
+func (h *host) observe() lease.Observation {
 	e := h.db.observeState()
 	e.Lacks, e.LacksMore = h.mirrorLag.AddSample(&e, observeInterval)
 	return e
 }
 
 // opDuration returns how long an operation takes on a fast engine.
-func opDuration(op hold.Op) time.Duration {
+func opDuration(op lease.Op) time.Duration {
 	switch op {
-	case hold.OpPromote:
+	case lease.OpPromote:
 		return 150 * time.Millisecond
-	case hold.OpFollow, hold.OpTask:
+	case lease.OpFollow, lease.OpTask:
 		return 300 * time.Millisecond
-	case hold.OpHandOver:
+	case lease.OpHandOver:
 		return 200 * time.Millisecond
-	case hold.OpHold, hold.OpStop:
+	case lease.OpHold, lease.OpStop:
 		return 20 * time.Millisecond
 	default:
 		return 10 * time.Millisecond
@@ -280,10 +280,10 @@ func opDuration(op hold.Op) time.Duration {
 }
 
 // startOp cancels the running operation and starts the next.
-func (h *host) startOp(do hold.Do) {
+func (h *host) startOp(do lease.Do) {
 	h.cancelOp()
 	h.op, h.opEpoch = do, h.file.Epoch
-	if do.Op == hold.OpNone {
+	if do.Op == lease.OpNone {
 		return
 	}
 	number, start, peer := h.opNumber, h.start, do.Peer.Host
@@ -300,7 +300,7 @@ func (h *host) startOp(do hold.Do) {
 			return
 		}
 		h.opNumber++
-		h.op = hold.Do{}
+		h.op = lease.Do{}
 		h.step(h.finishOp(do))
 	}
 	length := time.Duration(h.slow * h.w.engineTime() * float64(opDuration(do.Op)))
@@ -310,14 +310,14 @@ func (h *host) startOp(do hold.Do) {
 			h.db.beginOp(do)
 		}
 	})
-	if do.Task.Kind == task.Reclone {
+	if do.Task.Kind == protocol.TaskReclone {
 		length += h.db.cloneTime
 	}
 	h.w.after(length, finish)
 }
 
-func (h *host) finishOp(do hold.Do) hold.EngineDone {
-	done := hold.EngineDone{Op: do.Op, ID: do.ID}
+func (h *host) finishOp(do lease.Do) lease.EngineDone {
+	done := lease.EngineDone{Op: do.Op, ID: do.ID}
 	if h.fail[do.Op] > 0 {
 		h.fail[do.Op]--
 		done.Err = "it failed"
@@ -339,32 +339,32 @@ func (h *host) finishOp(do hold.Do) hold.EngineDone {
 func (h *host) cancelOp() {
 	h.opNumber++
 	op := h.op
-	h.op = hold.Do{}
-	if op.Op == hold.OpNone || h.late == nil || !h.late() || h.db.opBlocked(op.Op, op.Peer.Host) {
+	h.op = lease.Do{}
+	if op.Op == lease.OpNone || h.late == nil || !h.late() || h.db.opBlocked(op.Op, op.Peer.Host) {
 		return
 	}
 	h.db.executeOp(op)
 }
 
-func (h *host) witnessResponse(r *pair.Record, l *leader, a pair.Answer) hold.WitnessResponse {
-	msg := wire.Answer(h.name, *r, l.term, a, l.watch.Released)
+func (h *host) witnessResponse(r *pair.Record, l *leader, a pair.Answer) lease.WitnessResponse {
+	msg := direct.Answer(h.name, *r, l.term, a, l.watch.Released)
 	msg.MirrorDrained, msg.Restart = h.w.mirrorDrained(r), r.RestartOf(h.id())
 	return msg
 }
 
 // convertReport converts a report to the leader's type.
-func (h *host) convertReport(r hold.Report) pair.Report {
-	from := wire.Sender{Host: h.name, Start: h.startName, Incarnation: h.incarnation(), Sequence: h.sequence,
+func (h *host) convertReport(r lease.Report) pair.Report {
+	from := direct.Sender{Host: h.name, Start: h.startName, Incarnation: h.incarnation(), Sequence: h.sequence,
 		Member: pair.Member{Host: pair.HostID(h.name), Instance: "db", Engine: "world", SystemID: r.Engine.SystemID,
 			LinkAddress: h.linkAddress, ServiceAddress: "db"}, TermHeard: h.termHeard}
-	report := wire.Report(from, r)
+	report := direct.Report(from, r)
 	report.Address, report.Shared.Revision = h.address, h.settings
 	report.Examination = h.examination()
 	if r.Engine.Began != 0 {
 		report.Shown = h.w.now - h.toWorldTime(h.now().Sub(r.Engine.Began)) // see observedAt
 	}
-	if o := h.state.Task(); (o.Kind == task.Check || o.Kind == task.Prepare) && !h.db.checkHangs {
-		report.Task = task.Result{Order: o, Err: h.db.taskFailures[task.Check]}
+	if o := h.state.Task(); (o.Kind == protocol.TaskCheck || o.Kind == protocol.TaskPrepare) && !h.db.checkHangs {
+		report.Task = protocol.TaskResult{Order: o, Err: h.db.taskFailures[protocol.TaskCheck]}
 	}
 	if h.w.fleet != nil {
 		report.Drill, report.Member.Place = h.part.report, pair.Place("site="+cmp.Or(h.site, h.name))
@@ -380,12 +380,12 @@ func (h *host) convertReport(r hold.Report) pair.Report {
 }
 
 // crash kills the database process and notifies the agent.
-func (h *host) crash() { h.exitDatabase(hold.EngineExited{Reason: "killed"}) }
+func (h *host) crash() { h.exitDatabase(lease.EngineExited{Reason: "killed"}) }
 
 // stopByHand models an operator who stops the database with its own tools.
-func (h *host) stopByHand() { h.exitDatabase(hold.EngineExited{Reason: "ended", Stopped: true}) }
+func (h *host) stopByHand() { h.exitDatabase(lease.EngineExited{Reason: "ended", Stopped: true}) }
 
-func (h *host) exitDatabase(exit hold.EngineExited) {
+func (h *host) exitDatabase(exit lease.EngineExited) {
 	exit.Run = strconv.Itoa(h.db.run)
 	h.db.kill()
 	h.w.logf("database of %s %s", h.name, exit.Reason)

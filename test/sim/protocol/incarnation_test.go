@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -74,7 +74,7 @@ func TestClone(t *testing.T) {
 		{"shuts down at once", func(t *testing.T, w *world) {
 			beside("a", nothing, nothing)(t, w)
 			c := w.copies[0]
-			c.step(hold.ShutDown{})
+			c.step(lease.ShutDown{})
 			if !c.state.ShutdownDone(c.now()) {
 				t.Error("the copy holds up its shutdown")
 			}
@@ -149,7 +149,7 @@ func TestBreakGlass(t *testing.T) {
 			w.hosts[lost].powerOff()
 			w.run(5 * time.Second)
 			from := w.now
-			h.step(hold.Override{})
+			h.step(lease.Override{})
 			w.run(5 * time.Second)
 			w.servedBy(t, name, from, 4*time.Second)
 
@@ -174,7 +174,7 @@ func TestBreakGlass(t *testing.T) {
 			fault(w)
 			w.run(5 * time.Second)
 			h := w.hosts["b"]
-			h.step(hold.Override{})
+			h.step(lease.Override{})
 			w.run(5 * time.Second)
 			if got := h.state.OverrideRefusal(h.now()); h.file.Override || !strings.Contains(got, why) {
 				t.Errorf("override %t, refusal %q; want one with %q", h.file.Override, got, why)
@@ -191,7 +191,7 @@ func TestBreakGlass(t *testing.T) {
 			w.hosts["b"].powerOff()
 			w.acceptLoss(w.missingWrites(w.hosts["a"].db)) // what b acknowledged alone, as the command warns
 			w.run(5 * time.Second)
-			w.hosts["a"].step(hold.Override{})
+			w.hosts["a"].step(lease.Override{})
 			w.run(5 * time.Second)
 			from := w.now
 			w.heal("a", "w")
@@ -208,7 +208,7 @@ func TestBreakGlass(t *testing.T) {
 			w.loseWitness()
 			a.powerOff()
 			w.run(5 * time.Second)
-			b.step(hold.Override{})
+			b.step(lease.Override{})
 			w.runUntil(5*time.Second, func() bool { return b.file.Override })
 			b.powerOff()
 			w.electLeader(0)
@@ -233,7 +233,7 @@ func TestBreakGlass(t *testing.T) {
 			w.loseWitness()
 			w.hosts["a"].powerOff()
 			w.run(5 * time.Second)
-			w.hosts["b"].step(hold.Override{})
+			w.hosts["b"].step(lease.Override{})
 			w.run(5 * time.Second)
 			w.hosts["a"].boot()
 			w.run(5 * time.Second)
@@ -261,7 +261,7 @@ func TestOldBreakGlassAndStuckPrimary(t *testing.T) {
 		w.loseWitness()
 		a.powerOff()
 		w.run(5 * time.Second)
-		b.step(hold.Override{})
+		b.step(lease.Override{})
 		w.runUntil(5*time.Second, func() bool { return b.file.Override })
 		b.powerOff()
 		w.electLeader(0)
@@ -286,7 +286,7 @@ func TestBreakGlassAndStartingPrimary(t *testing.T) {
 		w.loseWitness()
 		a.powerOff()
 		w.run(5 * time.Second)
-		b.step(hold.Override{})
+		b.step(lease.Override{})
 		w.runUntil(5*time.Second, func() bool { return b.file.Override })
 		w.isolateHosts("b")
 		w.electLeader(0)
@@ -310,7 +310,7 @@ func TestBreakGlassAfterMissedPolicy(t *testing.T) {
 	w.run(4 * time.Second)
 	w.powerOffHosts("a")
 	w.acceptLoss(w.missingWrites(w.hosts["b"].db))
-	w.hosts["b"].step(hold.Override{})
+	w.hosts["b"].step(lease.Override{})
 	w.run(5 * time.Second)
 	clear(w.cuts)
 	from := w.now
@@ -331,7 +331,7 @@ func TestBreakGlassAfterMissedOne(t *testing.T) {
 		}
 		w.run(10 * time.Second)
 		w.acceptLoss(w.missingWrites(survivor.db))
-		survivor.step(hold.Override{})
+		survivor.step(lease.Override{})
 		w.waitFor(t, 10*time.Second, "it opens", func() bool { return survivor.file.Override && survivor.db.isOpen() })
 		w.electLeader(0)
 		w.run(10 * time.Second)
@@ -355,7 +355,7 @@ func TestBreakGlassAndFrozenLeader(t *testing.T) {
 	w.powerOffHosts("a")
 	w.acceptLoss(w.missingWrites(w.hosts["b"].db))
 	w.run(5 * time.Second)
-	w.hosts["b"].step(hold.Override{})
+	w.hosts["b"].step(lease.Override{})
 	w.run(10 * time.Second)
 	w.leadership.resume()
 	w.run(15 * time.Second)
@@ -372,7 +372,7 @@ func TestRelayedBreakGlass(t *testing.T) {
 	w.run(20 * time.Second)
 	w.powerOffHosts("a")
 	w.acceptLoss(w.missingWrites(w.hosts["b"].db))
-	w.hosts["b"].step(hold.Override{})
+	w.hosts["b"].step(lease.Override{})
 	w.run(4 * time.Second)
 	w.heal("b", "t")
 	w.waitFor(t, 3*time.Second, "t knows of it", func() bool { return w.hosts["t"].file.Override })
@@ -390,8 +390,8 @@ func TestBreakGlassAndNewLeader(t *testing.T) {
 			w.reportInterval = interval
 			w.isolateHosts("b")
 			w.run(time.Minute)
-			b.hang[hold.OpPromote] = true // no rule could prevent a second writer
-			b.step(hold.Override{})
+			b.hang[lease.OpPromote] = true // no rule could prevent a second writer
+			b.step(lease.Override{})
 			w.run(4 * time.Second)
 			w.cut("a", "w")
 			w.electLeader(0)
@@ -424,8 +424,8 @@ func TestOldBreakGlassAndNewLeader(t *testing.T) {
 		w.loseWitness()
 		w.powerOffHosts("a")
 		w.run(5 * time.Second)
-		b.hang[hold.OpPromote] = true // no rule could prevent a second writer
-		b.step(hold.Override{})
+		b.hang[lease.OpPromote] = true // no rule could prevent a second writer
+		b.step(lease.Override{})
 		w.run(5 * time.Second)
 		w.isolateHosts("b")
 		w.electLeader(0)

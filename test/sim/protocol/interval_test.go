@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -14,7 +14,7 @@ import (
 // long expired and neither host is about to report.
 func (w *world) useLongInterval(t *testing.T) {
 	t.Helper()
-	w.reportInterval = reporting.MaxInterval
+	w.reportInterval = timing.MaxReportInterval
 	w.run(8 * time.Second)
 	if l := w.leader; l.instant() < l.watch.LeaseUntil || !w.isReady() {
 		t.Fatalf("lease ends in %v; ready: %t", l.watch.LeaseUntil.Sub(l.instant()), w.isReady())
@@ -99,7 +99,7 @@ func TestLongInterval(t *testing.T) {
 			w.hosts["a"].sendHeartbeat()
 			w.hosts["a"].powerOff()
 			w.run(4 * time.Second)
-			w.hosts["b"].step(hold.Override{})
+			w.hosts["b"].step(lease.Override{})
 			w.run(4 * time.Second)
 			if !w.hosts["b"].file.Override {
 				t.Fatal("break glass did not take effect")
@@ -147,7 +147,7 @@ func TestReadyDelay(t *testing.T) {
 	for hosts, limit := range map[int]time.Duration{2000: 5 * time.Second, 10_000: 17 * time.Second} {
 		t.Run(fmt.Sprint(hosts), func(t *testing.T) {
 			w := armedWorld(t)
-			w.reportInterval = reporting.Interval(hosts)
+			w.reportInterval = timing.ReportInterval(hosts)
 			w.run(time.Minute)
 			w.hosts["b"].sendHeartbeat()
 			w.cut("b", "w")

@@ -3,8 +3,8 @@ package protocol
 import (
 	"slices"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -37,7 +37,7 @@ func (w *world) trackStrict() {
 	case !r.Policy.Strict || r.Stage != pair.StageReady || r.Procedure != nil && r.Procedure.Kind == pair.KindRemove,
 		p.file.Override:
 		w.strictInForce = false
-	case pair.Revision(p.file.Revision) == r.Revision && p.op.Op == hold.OpNone && p.db.held && p.db.isOpen():
+	case pair.Revision(p.file.Revision) == r.Revision && p.op.Op == lease.OpNone && p.db.held && p.db.isOpen():
 		w.strictInForce = true
 	}
 }
@@ -83,9 +83,9 @@ func moveCause(r *pair.Record) string {
 
 // checkFollow checks the agent's part of invariant I5. A replica that connects before the new primary has prepared its
 // slot may find its WAL gone, and would be cloned.
-func (w *world) checkFollow(h *host, do hold.Do) {
+func (w *world) checkFollow(h *host, do lease.Do) {
 	p := w.hosts[do.Peer.Host]
-	connects := do.Async && do.Task.Kind != task.Revert // that task only renames directories
+	connects := do.Async && do.Task.Kind != protocol.TaskRevert // that task only renames directories
 	if connects && p.file.Epoch == h.file.Epoch && p.db.primary && w.now < p.db.slotsAt {
 		w.violate("I5: %s connects before %s is ready for replicas", h.name, p.name)
 	}
@@ -115,9 +115,9 @@ func (w *world) recoveryBlocker() string {
 	return ""
 }
 
-// checkNext checks that an agent which sleeps until hold.State.Next misses nothing.
-func (h *host) checkNext(ev hold.Event, acts []hold.Action) {
-	_, isTick := ev.(hold.Tick)
+// checkNext checks that an agent which sleeps until lease.State.Next misses nothing.
+func (h *host) checkNext(ev lease.Event, acts []lease.Action) {
+	_, isTick := ev.(lease.Tick)
 	if isTick && len(acts) > 0 && h.now() < h.idleUntil {
 		h.w.violate("Next: a tick of %s does %T %v early", h.name, acts[0], h.idleUntil.Sub(h.now()))
 	}

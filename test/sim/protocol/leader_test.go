@@ -4,11 +4,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/test/wire"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/test/sim/direct"
+	"github.com/witnessd/witnessd/witnessd/admission"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
-	"github.com/witnessd/witnessd/witnessd/workqueue"
 )
 
 // leadership is one node's term as leader, with that node's clock. A frozen or partitioned node may keep deciding
@@ -19,7 +19,7 @@ type leadership struct {
 	rate    float64
 	offset  pair.Instant
 	leaders []*leader // indexed like env.pairs
-	work    *workqueue.Queue[func(), *world]
+	work    *admission.Queue[func(), *world]
 	working bool // runQueue is under way
 
 	frozen  bool
@@ -113,7 +113,7 @@ func (e *env) electLeader(d time.Duration) {
 			e.fleet.resolveLastProposal()
 		}
 		e.term++
-		r := &leadership{e: e, term: e.term, rate: 1, offset: 1e12, work: workqueue.New[func(), *world](e.slots)}
+		r := &leadership{e: e, term: e.term, rate: 1, offset: 1e12, work: admission.NewQueue[func(), *world](e.slots)}
 		if e.clock != nil {
 			r.rate, r.offset = e.clock()
 		}
@@ -344,9 +344,9 @@ type hostReport struct {
 // answer is the witness's response to one report.
 type answer struct {
 	h        *host
-	response hold.WitnessResponse
+	response lease.WitnessResponse
 	forget   bool
-	refusal  *hold.Contested // instead of response
+	refusal  *lease.Contested // instead of response
 	// drilled is the pair while it is being drilled.
 	drilled *pair.Record
 	shared  *pair.Shared
@@ -381,7 +381,7 @@ func (r *leadership) applyReports(reports []hostReport, receipt pair.Instant) {
 	}
 }
 
-func (r *leadership) handleHeartbeat(a *agent, reports []hostReport, sent hold.Instant, start int) {
+func (r *leadership) handleHeartbeat(a *agent, reports []hostReport, sent lease.Instant, start int) {
 	receipt := r.instant()
 	r.applyReports(reports, receipt)
 	e := r.e
@@ -401,7 +401,7 @@ func (r *leadership) handleHeartbeat(a *agent, reports []hostReport, sent hold.I
 }
 
 // answerHeartbeat sends the arbiter's response to a confirmed heartbeat.
-func (r *leadership) answerHeartbeat(a *agent, reports []hostReport, receipt pair.Instant, sent hold.Instant, start int) {
+func (r *leadership) answerHeartbeat(a *agent, reports []hostReport, receipt pair.Instant, sent lease.Instant, start int) {
 	answers := make([]answer, 0, len(reports))
 	muted := false
 	for i := range reports {
@@ -428,7 +428,7 @@ func (r *leadership) answerHeartbeat(a *agent, reports []hostReport, receipt pai
 	})
 }
 
-func (w *world) answerReport(l *leader, s *hostReport, receipt pair.Instant, sent hold.Instant) (answer, bool) {
+func (w *world) answerReport(l *leader, s *hostReport, receipt pair.Instant, sent lease.Instant) (answer, bool) {
 	t := answer{h: s.h}
 	record := w.recordOf(l)
 	_, member := record.Host(s.h.id())
@@ -440,7 +440,7 @@ func (w *world) answerReport(l *leader, s *hostReport, receipt pair.Instant, sen
 		pair.Confirmed{Host: s.h.id(), Incarnation: s.r.Incarnation, Receipt: receipt, AskLease: s.r.AskLease}, l.instant())
 	for _, act := range acts {
 		a, ok := act.(pair.Answer)
-		if refusal, is := wire.Contested(a, sent); is {
+		if refusal, is := direct.Contested(a, sent); is {
 			t.refusal = &refusal
 			return t, true
 		}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -219,7 +219,7 @@ func (w *world) checkPromiseKept(h *host) {
 
 // checkRenew checks that the holder's deadline, plus the fence's own time, precedes the end of the lease on the
 // granter's clock (rule R1).
-func (w *world) checkRenew(h *host, r hold.Renew) {
+func (w *world) checkRenew(h *host, r lease.Renew) {
 	epoch := pair.Epoch(r.Epoch)
 	if r.Endless || epoch < w.lease.epoch || w.sites && h.mayEndWithSiteLease() {
 		return
@@ -276,5 +276,5 @@ func (w *world) longestGap(from time.Duration) time.Duration {
 
 // mayEndWithSiteLease reports whether the host's deadline may be that of a site lease, on top of a sole right.
 func (h *host) mayEndWithSiteLease() bool {
-	return h.state.File.Site.Standby != "" && h.state.Status(h.now()).Right != hold.RightLeased
+	return h.state.File.Site.Standby != "" && h.state.Status(h.now()).Right != lease.RightLeased
 }

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/task"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/test/need"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -22,11 +22,11 @@ type maintenance struct {
 	reclones     int           // started
 	cloneTime    time.Duration // what a reclone takes beyond other tasks
 	checkHangs   bool
-	taskFailures map[task.Kind]string
+	taskFailures map[protocol.TaskKind]string
 }
 
-func (d *database) beginTask(o task.Order) {
-	if o.Kind != task.Convert && o.Kind != task.Reclone {
+func (d *database) beginTask(o protocol.TaskOrder) {
+	if o.Kind != protocol.TaskConvert && o.Kind != protocol.TaskReclone {
 		return
 	}
 	if r := &d.h.w.record; r.Stage == pair.StageReady && r.Right == pair.RightLeased && !r.IsReplica(d.h.id()) {
@@ -34,28 +34,28 @@ func (d *database) beginTask(o task.Order) {
 	}
 	d.flush()
 	d.kill()
-	if d.pending = o.Kind == task.Convert; !d.pending {
+	if d.pending = o.Kind == protocol.TaskConvert; !d.pending {
 		d.reclones++
 	}
 }
 
-func (d *database) finishTask(do hold.Do) (failure string) {
+func (d *database) finishTask(do lease.Do) (failure string) {
 	if failure := d.taskFailures[do.Task.Kind]; failure != "" {
 		return failure
 	}
 	switch do.Task.Kind {
-	case task.Commit:
+	case protocol.TaskCommit:
 		if !d.pending && d.system != upgradedSystem {
 			return "not converted"
 		}
 		d.pending, d.system = false, upgradedSystem
-	case task.Revert:
+	case protocol.TaskRevert:
 		d.pending = false
-	case task.Reclone, task.Follow:
+	case protocol.TaskReclone, protocol.TaskFollow:
 		if !d.canReach(d.h.w.hosts[do.Peer.Host]) {
 			return "the primary cannot be reached"
 		}
-		d.data, do.Op = false, hold.OpFollow
+		d.data, do.Op = false, lease.OpFollow
 		failure, _, _ = d.executeOp(do)
 	default:
 	}
@@ -106,13 +106,13 @@ func TestMajorUpgrade(t *testing.T) {
 			w.mustSubmit(t, upgradeRequest(false))
 			w.wantOutcome(t, "", "armed")
 			w.wantUpgraded(t, true)
-			w.wantGap(t, from, opDuration(hold.OpTask)*3/2+opDuration(hold.OpPromote)+100*time.Millisecond)
+			w.wantGap(t, from, opDuration(lease.OpTask)*3/2+opDuration(lease.OpPromote)+100*time.Millisecond)
 		}},
 		{"checks cost no write, and the mirror's failure stops the upgrade", func(t *testing.T, w *world) {
 			from := w.now
 			w.mustSubmit(t, pair.UpgradeRequest{UpgradeOptions: pair.UpgradeOptions{Version: 17, CheckOnly: true}})
 			w.wantOutcome(t, "", "passed")
-			w.hosts["b"].db.taskFailures = map[task.Kind]string{task.Check: "not installed"}
+			w.hosts["b"].db.taskFailures = map[protocol.TaskKind]string{protocol.TaskCheck: "not installed"}
 			w.mustSubmit(t, upgradeRequest(false))
 			w.wantOutcome(t, pair.ReasonCheckFailed, "b: not installed")
 			w.wantUpgraded(t, false)
@@ -127,8 +127,8 @@ func TestMajorUpgrade(t *testing.T) {
 			w.servedBy(t, "b", w.now-10*time.Second, w.record.Policy.Lease+time.Second)
 		}},
 		{"failed steps are rolled back", func(t *testing.T, w *world) {
-			for _, kind := range []task.Kind{task.Convert, task.Commit} {
-				w.hosts["a"].db.taskFailures = map[task.Kind]string{kind: "disk full"}
+			for _, kind := range []protocol.TaskKind{protocol.TaskConvert, protocol.TaskCommit} {
+				w.hosts["a"].db.taskFailures = map[protocol.TaskKind]string{kind: "disk full"}
 				w.mustSubmit(t, upgradeRequest(false))
 				w.wantOutcome(t, pair.ReasonAborted, "old version: a: disk full")
 				w.wantUpgraded(t, false)
@@ -217,7 +217,7 @@ func TestReclone(t *testing.T) {
 			}
 		}},
 		{"a failure is reported, and the mirror resumes", func(t *testing.T, w *world) {
-			w.hosts["b"].db.taskFailures = map[task.Kind]string{task.Reclone: "disk full"}
+			w.hosts["b"].db.taskFailures = map[protocol.TaskKind]string{protocol.TaskReclone: "disk full"}
 			w.mustSubmit(t, pair.RecloneRequest{Host: "b"})
 			w.wantOutcome(t, pair.ReasonAborted, "b: disk full")
 			w.armedAgain(t)
@@ -226,7 +226,7 @@ func TestReclone(t *testing.T) {
 			b := w.hosts["b"]
 			b.slow = 500 // it keeps streaming for 75 s
 			w.mustSubmit(t, pair.RecloneRequest{Host: "b"})
-			w.waitFor(t, time.Second, "the clone", func() bool { return b.op.Op == hold.OpTask })
+			w.waitFor(t, time.Second, "the clone", func() bool { return b.op.Op == lease.OpTask })
 			b.slow, w.cuts["b>w"] = 1, true
 			w.wantOutcome(t, pair.ReasonAborted, "has not reported")
 			w.run(30 * time.Second)
@@ -324,7 +324,7 @@ func TestRevertedAfterUpgrade(t *testing.T) {
 	w := armedWorld(t)
 	revert := w.hosts["a"].snapshotDisks()
 	w.run(10 * time.Second)
-	w.hosts["b"].hang[hold.OpTask] = true
+	w.hosts["b"].hang[lease.OpTask] = true
 	w.mustSubmit(t, upgradeRequest(false))
 	w.run(10 * time.Second)
 	revert()
@@ -350,7 +350,7 @@ func TestBreakGlassDuringUpgrade(t *testing.T) {
 	a.powerOff()
 	w.acceptLoss(w.missingWrites(b.db))
 	w.run(10 * time.Second)
-	b.step(hold.Override{})
+	b.step(lease.Override{})
 	w.run(5 * time.Second)
 	w.heal("b", "w")
 	w.run(10 * time.Second)

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -56,7 +56,7 @@ func TestMutantsOfPromises(t *testing.T) {
 			w.wantSteady(t, from, 1)
 		}},
 		{"forced with the loss accepted: the mirror's promise is waited for", func(t *testing.T, w *world) {
-			w.hosts["a"].hang[hold.OpHandOver], w.hosts["a"].hang[hold.OpStop] = true, true
+			w.hosts["a"].hang[lease.OpHandOver], w.hosts["a"].hang[lease.OpStop] = true, true
 			w.cut("a", "w")
 			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
 			w.wantNoPromise(t, "b", 1, 30*time.Second)
@@ -114,7 +114,7 @@ func TestMutantsOfPromises(t *testing.T) {
 			file := w.hosts["b"].file
 			file.Epoch, file.Primary, file.Mirror = 2, "b", "a"
 			now := w.hosts["b"].now()
-			s := hold.New("b", file, true, hold.Mark{}, now)
+			s := lease.New("b", file, true, lease.Mark{}, now)
 			if p := s.Report(now).Promise; p != 3*time.Second {
 				t.Errorf("b assumes a promise of %v; it may have given one of 3 s to the primary of epoch 1", p)
 			}
@@ -146,7 +146,7 @@ func TestMutantsOfPromises(t *testing.T) {
 			from := w.now
 			for range 20 {
 				w.run(250 * time.Millisecond)
-				a.step(hold.PartnerResponse{Sent: a.now(), Host: "c", Says: hold.PartnerMessage{
+				a.step(lease.PartnerResponse{Sent: a.now(), Host: "c", Says: lease.PartnerMessage{
 					Pair: "p1", Epoch: 1, Primary: "a", Lease: 3 * time.Second,
 				}})
 			}

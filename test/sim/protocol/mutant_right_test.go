@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -53,7 +53,7 @@ func TestMutantsOfRights(t *testing.T) {
 			w.loseMirror(t)
 			a := w.hosts["a"]
 			w.hosts["b"].boot()
-			if !w.runUntil(20*time.Second, func() bool { return a.state.Report(a.now()).Request == hold.RequestArm }) {
+			if !w.runUntil(20*time.Second, func() bool { return a.state.Report(a.now()).Request == lease.RequestArm }) {
 				t.Fatal("a does not ask to arm")
 			}
 			w.commits = func() time.Duration { return 2 * time.Second }
@@ -80,13 +80,13 @@ func TestMutantsOfRights(t *testing.T) {
 		{"mirror that keeps up, and commits that cannot be held for it", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			a := w.hosts["a"]
-			a.hang[hold.OpHold] = true
+			a.hang[lease.OpHold] = true
 			w.hosts["b"].boot()
 			w.run(10 * time.Second)
 			if w.record.Right != pair.RightSole {
 				t.Error("armed, but commits that the mirror may lack are acknowledged")
 			}
-			a.hang[hold.OpHold] = false
+			a.hang[lease.OpHold] = false
 			w.armedAgain(t)
 		}},
 		{"answer to a request from before the database died", func(t *testing.T, w *world) {
@@ -111,7 +111,7 @@ func TestMutantsOfRights(t *testing.T) {
 			w.loseMirror(t)
 			a := w.hosts["a"]
 			w.hosts["b"].boot()
-			if !w.runUntil(20*time.Second, func() bool { return a.report().Request == hold.RequestArm }) {
+			if !w.runUntil(20*time.Second, func() bool { return a.report().Request == lease.RequestArm }) {
 				t.Fatal("a does not ask to arm")
 			}
 			late := a.convertReport(a.report())
@@ -137,33 +137,33 @@ func TestMutantsOfRights(t *testing.T) {
 
 // TestMutantsOfOrder checks rule R7: state is saved before any action or reply that depends on it.
 func TestMutantsOfOrder(t *testing.T) {
-	timing := hold.Timing{Heartbeat: 500 * time.Millisecond, Lease: 3 * time.Second, Guard: 300 * time.Millisecond,
+	timing := lease.Timing{Heartbeat: 500 * time.Millisecond, Lease: 3 * time.Second, Guard: 300 * time.Millisecond,
 		MirrorTimeout: 2 * time.Second}
-	file := hold.File{Pair: "p1", Name: "p1", Epoch: 1, Primary: "a", Mirror: "b", Revision: 5, Longest: timing.Lease,
-		Timing: timing, Peer: hold.Peer{Host: "a", ServiceAddress: "db"}}
-	now := hold.Instant(100 * time.Second)
-	s := hold.New("b", file, true, hold.Mark{}, now)
-	s, _ = hold.Step(s, hold.EngineObserved{Engine: hold.Observation{Began: now, Running: true, Role: hold.RoleMirror, Run: "1",
+	file := lease.File{Pair: "p1", Name: "p1", Epoch: 1, Primary: "a", Mirror: "b", Revision: 5, Longest: timing.Lease,
+		Timing: timing, Peer: lease.Peer{Host: "a", ServiceAddress: "db"}}
+	now := lease.Instant(100 * time.Second)
+	s := lease.New("b", file, true, lease.Mark{}, now)
+	s, _ = lease.Step(s, lease.EngineObserved{Engine: lease.Observation{Began: now, Running: true, Role: lease.RoleMirror, Run: "1",
 		Promotable: true, Following: true}}, now)
 	now = now.Add(10 * time.Second)
-	msg := hold.WitnessResponse{Sent: now, Term: 1, Revision: 6, Epoch: 2, Primary: "b", Mirror: "a", Right: hold.RightLeased,
+	msg := lease.WitnessResponse{Sent: now, Term: 1, Revision: 6, Epoch: 2, Primary: "b", Mirror: "a", Right: lease.RightLeased,
 		Automatic: true, Timing: timing, Longest: timing.Lease, Peer: file.Peer, Name: "p1", Lease: timing.Lease}
-	events := map[string]hold.Event{
+	events := map[string]lease.Event{
 		"promotion": msg,
-		"later epoch, asked by the partner": hold.PartnerRequest{Host: "a", Says: hold.PartnerMessage{Pair: "p1", Epoch: 3, Primary: "a",
+		"later epoch, asked by the partner": lease.PartnerRequest{Host: "a", Says: lease.PartnerMessage{Pair: "p1", Epoch: 3, Primary: "a",
 			AskLease: true, Longest: timing.Lease}},
 	}
 	for name, ev := range events {
-		_, actions := hold.Step(s, ev, now)
-		acts := func(a hold.Action) bool {
-			do, isDo := a.(hold.Do)
+		_, actions := lease.Step(s, ev, now)
+		acts := func(a lease.Action) bool {
+			do, isDo := a.(lease.Do)
 			switch a.(type) {
-			case hold.Renew, hold.ReplyPartner, hold.SendWitness, hold.SendPartner:
+			case lease.Renew, lease.ReplyPartner, lease.SendWitness, lease.SendPartner:
 				return true
 			}
-			return isDo && do.Op != hold.OpNone
+			return isDo && do.Op != lease.OpNone
 		}
-		isSave := func(a hold.Action) bool { _, ok := a.(hold.Save); return ok }
+		isSave := func(a lease.Action) bool { _, ok := a.(lease.Save); return ok }
 		first := slices.IndexFunc(actions, acts)
 		if first < 0 || !slices.ContainsFunc(actions, isSave) || slices.ContainsFunc(actions[first:], isSave) {
 			t.Errorf("%s: saved after it was acted on: %T", name, actions)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -105,7 +105,7 @@ func breakGlass(s *schedule, r *rand.Rand) {
 	if !slices.Equal(named, h.state.OverrideHosts()) || h.wasReplaced() || h.missedBreakGlass() {
 		return
 	}
-	if h.step(hold.Override{}); h.state.OverridePending() {
+	if h.step(lease.Override{}); h.state.OverridePending() {
 		s.counts["break glass"]++
 		if _, member := w.record.Member(h.id()); !member || !w.record.Armed() || w.reverted {
 			w.acceptLoss(w.missingWrites(h.db))

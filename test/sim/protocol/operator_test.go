@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/advice"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -16,7 +16,7 @@ import (
 
 // advise returns the leader's advice.
 func (w *world) advise() []pair.Advice {
-	var facts advice.Facts
+	var facts protocol.AdviceFacts
 	for _, m := range w.record.Hosts() {
 		if _, drained := campaign.Drained(w.fleet.all)[m.Host]; drained {
 			facts.Drained = append(facts.Drained, string(m.Host))
@@ -35,8 +35,8 @@ func (w *world) checkAdvice() {
 	switch serves := w.leader.watch.Host(&w.record, w.record.Primary, w.witnessNow()).Serves(); {
 	case !serves && (len(steps) == 0 || steps[0].Routine):
 		w.violate("advice: an outage has no step: %s", w.summary())
-	case len(steps) > 0 && steps[0].Request != nil && !steps[0].Lossless && steps[0].Code != advice.RecloneKeeper:
-		w.violate("advice: the first step may lose writes: %+v", steps[0].Step)
+	case len(steps) > 0 && steps[0].Request != nil && !steps[0].Lossless && steps[0].Code != protocol.AdviseRecloneKeeper:
+		w.violate("advice: the first step may lose writes: %+v", steps[0].AdviceStep)
 	}
 }
 
@@ -47,12 +47,14 @@ func (s *schedule) followAdvice(w *world) {
 	}
 	s.addForgottenPrimary(w)
 	steps := w.advise()
-	isEitherWay := func(a pair.Advice) bool { return a.Code == advice.ContinueUpgrade || a.Code == advice.RecloneKeeper }
+	isEitherWay := func(a pair.Advice) bool {
+		return a.Code == protocol.AdviseContinueUpgrade || a.Code == protocol.AdviseRecloneKeeper
+	}
 	if len(steps) > 1 && isEitherWay(steps[0]) && s.r.IntN(2) == 0 {
 		slices.Reverse(steps)
 	}
 	for _, step := range steps {
-		w.logf("advice: %+v", step.Step)
+		w.logf("advice: %+v", step.AdviceStep)
 		if !s.takeStep(w, step) {
 			continue
 		}
@@ -66,15 +68,15 @@ func (s *schedule) followAdvice(w *world) {
 func (s *schedule) takeStep(w *world, step pair.Advice) bool {
 	h := w.hosts[step.Host]
 	switch step.Kind {
-	case advice.Wait:
-	case advice.BringBack:
-		if step.Code == advice.BringBackDisks && h.alive || s.isKeptOff(h.agent) {
+	case protocol.AdviceWait:
+	case protocol.AdviceBringBack:
+		if step.Code == protocol.AdviseBringBackDisks && h.alive || s.isKeptOff(h.agent) {
 			return false // a revert cannot be undone
 		}
 		s.revive(h.agent)
-	case advice.Fix:
+	case protocol.AdviceFix:
 		return s.fix(w, h, step)
-	case advice.Request:
+	case protocol.AdviceRequest:
 		s.checkStatedLoss(w, step, func() { s.request(w, h, step) })
 	}
 	return true
@@ -83,15 +85,15 @@ func (s *schedule) takeStep(w *world, step pair.Advice) bool {
 // fix reports whether the fault can be removed. All faults but lost and foreign data have ended, and pass by themselves.
 func (s *schedule) fix(w *world, h *host, step pair.Advice) bool {
 	switch step.Code {
-	case advice.CheckAdoption:
+	case protocol.AdviseCheckAdoption:
 		return s.followAdoptionVerdict(w)
-	case advice.FixError:
+	case protocol.AdviseFixError:
 		if p := w.primary(); p.db.isOpen() && h.db.isForeign(p.db) && h.mayHaveOtherVersion() {
 			s.checkStatedLoss(w, step, func() { h.wipe(); h.restart() })
 		}
-	case advice.FixDatabase, advice.FixStart, advice.FixStartAlone, advice.FixPromotion, advice.FixBetterMirror:
+	case protocol.AdviseFixDatabase, protocol.AdviseFixStart, protocol.AdviseFixStartAlone, protocol.AdviseFixPromotion, protocol.AdviseFixBetterMirror:
 		return !h.lacksData()
-	case advice.CheckDisk, advice.CheckPromotion, advice.FixBestCopy, advice.FixReclone:
+	case protocol.AdviseCheckDisk, protocol.AdviseCheckPromotion, protocol.AdviseFixBestCopy, protocol.AdviseFixReclone:
 		return false
 	default:
 	}
@@ -108,9 +110,9 @@ func (h *host) mayHaveOtherVersion() bool {
 // request sends a step's request, and accepts a loss that the ledger cannot tell from a command.
 func (s *schedule) request(w *world, h *host, step pair.Advice) {
 	switch step.Code {
-	case advice.AdoptWithoutFile, advice.AdoptWithoutHost:
+	case protocol.AdviseAdoptWithoutFile, protocol.AdviseAdoptWithoutHost:
 		w.reverted = true // the files that are left may name a primary with older data
-	case advice.RecloneKeeper:
+	case protocol.AdviseRecloneKeeper:
 		w.acceptLoss(slices.DeleteFunc(w.missingWrites(w.primary().db), func(id int) bool { return !h.db.hasWrite(id) }))
 	default:
 	}
@@ -130,7 +132,7 @@ func (s *schedule) checkStatedLoss(w *world, step pair.Advice, take func()) {
 	if take(); !step.Lossless {
 		return
 	}
-	if !running || step.Code == advice.ContinueUpgrade || step.Code == advice.RollBackUpgrade {
+	if !running || step.Code == protocol.AdviseContinueUpgrade || step.Code == protocol.AdviseRollBackUpgrade {
 		s.runUntil(10*time.Second, func() bool { return w.record.Procedure == nil })
 	}
 	if lost := countLost() - before; lost > 0 {

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -81,7 +81,7 @@ func TestPolicyChange(t *testing.T) {
 			// a stops for a failover that cannot happen, and is reinstated in a new epoch.
 			w.hosts["b"].db.stalled = w.now + 5*time.Second
 			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op"})
-			w.runUntil(5*time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpHandOver })
+			w.runUntil(5*time.Second, func() bool { return w.hosts["a"].op.Op == lease.OpHandOver })
 			w.hosts["b"].crash()
 			if !w.runUntil(60*time.Second, func() bool { return w.record.Epoch == 2 && w.record.Procedure == nil }) {
 				t.Fatal("a was not reinstated")

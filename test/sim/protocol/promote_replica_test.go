@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -89,7 +89,7 @@ func TestForcedPromotion(t *testing.T) {
 			w.run(time.Second)
 			w.forceSouth(t)
 			// The old nodes form a second witness. Nothing keeps it from reopening a, so s is closed meanwhile.
-			w.hosts["s"].hang[hold.OpPromote] = true
+			w.hosts["s"].hang[lease.OpPromote] = true
 			w.powerOffHosts("t")
 			w.run(5 * time.Second)
 			w.hosts["s"].crash()

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // extraSeeds limits the further schedules that a test plays while an event that it wants has not occurred.

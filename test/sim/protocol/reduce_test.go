@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // reduce leaves moves out of a failing schedule for as long as it fails in the same way. Their waits remain.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -63,7 +63,7 @@ func TestRelease(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"hand-over that was asked before the witness was lost does not begin after", func(t *testing.T, w *world) {
-			w.hosts["b"].fail[hold.OpFollow] = 1 << 30
+			w.hosts["b"].fail[lease.OpFollow] = 1 << 30
 			w.hosts["b"].crash()
 			w.run(500 * time.Millisecond)
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.StartProcedure{Procedure: pair.Procedure{ID: "x",
@@ -74,7 +74,7 @@ func TestRelease(t *testing.T) {
 			if w.hosts["a"].state.File.Released != 0 {
 				t.Fatal("it began to hand over without a mirror")
 			}
-			delete(w.hosts["b"].fail, hold.OpFollow)
+			delete(w.hosts["b"].fail, lease.OpFollow)
 			w.run(5 * time.Second) // the mirror is attached again
 			from := w.now
 			w.run(20 * time.Second)
@@ -90,7 +90,7 @@ func TestRelease(t *testing.T) {
 			w.run(3 * time.Second)
 			from := w.now
 			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
-			w.runUntil(time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpHandOver })
+			w.runUntil(time.Second, func() bool { return w.hosts["a"].op.Op == lease.OpHandOver })
 			w.hosts["b"].db.stalled = w.now + time.Hour
 			w.run(50 * time.Millisecond)
 			w.hosts["b"].crash()
@@ -101,17 +101,17 @@ func TestRelease(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"hand-over that fails: stopped anyway, promoted while leased", func(t *testing.T, w *world) {
-			w.hosts["a"].fail[hold.OpHandOver] = 1 << 30
+			w.hosts["a"].fail[lease.OpHandOver] = 1 << 30
 			from := w.now
 			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 5*time.Second)
-			delete(w.hosts["a"].fail, hold.OpHandOver)
+			delete(w.hosts["a"].fail, lease.OpHandOver)
 			w.armedAgain(t)
 		}},
 		{"switchover whose target dies half way is undone within a lease or two", func(t *testing.T, w *world) {
 			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
-			w.runUntil(time.Second, func() bool { return w.hosts["a"].file.Released == 1 || w.hosts["a"].op.Op == hold.OpHandOver })
+			w.runUntil(time.Second, func() bool { return w.hosts["a"].file.Released == 1 || w.hosts["a"].op.Op == lease.OpHandOver })
 			w.hosts["b"].powerOff()
 			from := w.now
 			w.run(20 * time.Second)

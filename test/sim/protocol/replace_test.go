@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -83,7 +83,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 			w.loseMirror(t)
 			w.hosts["a"].slow = 20
 			w.hosts["a"].crash()
-			w.runUntil(10*time.Second, func() bool { return w.hosts["a"].op.Op == hold.OpPromote })
+			w.runUntil(10*time.Second, func() bool { return w.hosts["a"].op.Op == lease.OpPromote })
 			w.mustSubmit(t, pair.RemoveRequest{By: "op"})
 			w.run(20 * time.Second)
 			if w.record.Stage != pair.StageRemoved {
@@ -95,7 +95,7 @@ func TestHostsOfAPairChange(t *testing.T) {
 		}},
 		{"pair whose database cannot come up is removed all the same", func(t *testing.T, w *world) {
 			w.loseMirror(t)
-			w.hosts["a"].fail[hold.OpPromote] = 1 << 30
+			w.hosts["a"].fail[lease.OpPromote] = 1 << 30
 			w.hosts["a"].crash()
 			w.run(5 * time.Second)
 			w.mustSubmit(t, pair.RemoveRequest{By: "op"})

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -181,9 +181,9 @@ func TestReplica(t *testing.T) {
 			w.loseWitness()
 			w.powerOffHosts("a", "s", "t")
 			w.run(5 * time.Second)
-			w.hosts["c"].step(hold.Override{})
+			w.hosts["c"].step(lease.Override{})
 			w.wantNoWrites(t, 10*time.Second)
-			w.hosts["b"].step(hold.Override{})
+			w.hosts["b"].step(lease.Override{})
 			w.waitFor(t, 10*time.Second, "c replicates", w.hosts["c"].reportsFollowing)
 			w.electLeader(0)
 			w.run(5 * time.Second)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -49,7 +49,7 @@ func (d *database) feedReplicas() {
 }
 
 // observeReplication adds what only pairs with replicas need to a health check.
-func (d *database) observeReplication(e *hold.Observation) {
+func (d *database) observeReplication(e *lease.Observation) {
 	e.Timeline, e.MaxReplicas, e.Async = d.timeline+1, pair.MaximumReplicas, d.async
 	e.ReplicasWait = d.primary && d.h.w.now < d.slotsAt
 	p := d.streamSource()
@@ -58,7 +58,7 @@ func (d *database) observeReplication(e *hold.Observation) {
 
 // needsRebuild reports whether OpFollow rewinds or clones the copy. A replica that appears to stream is compared with
 // the primary only on request.
-func (d *database) needsRebuild(do hold.Do, p *database) bool {
+func (d *database) needsRebuild(do lease.Do, p *database) bool {
 	trusted := d.async && !do.Verify && d.streamSource() == p
 	return !d.data || !trusted && !d.isPrefixOf(p)
 }
@@ -87,8 +87,8 @@ type lagMeter struct {
 }
 
 // measureLag processes a message from another host.
-func (h *host) measureLag(msg *hold.PartnerMessage) {
-	if m := &h.meter; msg.Engine.Role == hold.RolePrimary {
+func (h *host) measureLag(msg *lease.PartnerMessage) {
+	if m := &h.meter; msg.Engine.Role == lease.RolePrimary {
 		if m.contact = h.w.now; m.missing <= uint64(len(h.db.log)) || m.missing > msg.Engine.Position {
 			m.missing, m.missingAt = msg.Engine.Position, h.w.now
 		}

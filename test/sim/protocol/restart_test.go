@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -32,7 +32,7 @@ func TestRestart(t *testing.T) {
 		}},
 		{"run directory lost: nothing is believed, and it serves again", func(t *testing.T, w *world) {
 			w.hosts["a"].killAgent()
-			w.hosts["a"].mark = hold.Mark{}
+			w.hosts["a"].mark = lease.Mark{}
 			w.hosts["a"].boot()
 			from := w.now
 			w.run(10 * time.Second)
@@ -82,7 +82,7 @@ func TestRestart(t *testing.T) {
 		{"arm in flight when the agent dies: its next start does not believe sole", func(t *testing.T, w *world) {
 			w.hosts["b"].crash()
 			w.run(5 * time.Second)
-			w.runUntil(20*time.Second, func() bool { return w.hosts["a"].state.Report(w.hosts["a"].now()).Request == hold.RequestArm })
+			w.runUntil(20*time.Second, func() bool { return w.hosts["a"].state.Report(w.hosts["a"].now()).Request == lease.RequestArm })
 			// The arm is on its way; the answer to it never comes, and the host falls silent.
 			w.oneWay("w", "a")
 			w.run(20 * time.Millisecond)

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -352,7 +352,7 @@ func TestRestoredBeforeBreakGlass(t *testing.T) {
 	w.loseWitness()
 	w.powerOffHosts("b")
 	w.run(10 * time.Second)
-	w.hosts["a"].step(hold.Override{})
+	w.hosts["a"].step(lease.Override{})
 	w.waitFor(t, 10*time.Second, "s learns of the break glass", func() bool { return w.hosts["s"].file.Override })
 	w.isolateHosts("s")
 	w.electLeader(0)

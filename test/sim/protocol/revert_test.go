@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -126,7 +126,7 @@ func TestRevertedPrimary(t *testing.T) {
 		{"its partner saves the mark while it may still be a clone", func(t *testing.T, w *world) {
 			a, b, revert := w.hosts["a"], w.hosts["b"], w.snapshotAfterBatch("b")
 			w.mustSubmit(t, pair.SwitchoverRequest{})
-			w.waitFor(t, 10*time.Second, "a hands over", func() bool { return a.op.Op == hold.OpHandOver })
+			w.waitFor(t, 10*time.Second, "a hands over", func() bool { return a.op.Op == lease.OpHandOver })
 			w.cut("b", "w")
 			w.electLeader(0) // it hears this boot of a, and cannot promote b yet
 			w.run(time.Second)
@@ -385,7 +385,7 @@ func TestRevertedMirror(t *testing.T) {
 func TestTimelinesAreUnique(t *testing.T) {
 	cutAtPromotion := func(t *testing.T, w *world, host, other string) {
 		t.Helper()
-		for limit := w.now + time.Minute; w.hosts[host].op.Op != hold.OpPromote && w.now < limit; {
+		for limit := w.now + time.Minute; w.hosts[host].op.Op != lease.OpPromote && w.now < limit; {
 			w.run(100 * time.Microsecond)
 		}
 		w.cut(host, "w")

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -155,7 +155,7 @@ func (s *schedule) endTransientFaults() {
 	for _, w := range s.pairs {
 		w.fences = nil
 		for _, h := range w.parts {
-			h.fail, h.hang, h.slow, h.late = map[hold.Op]int{}, map[hold.Op]bool{}, 1, nil
+			h.fail, h.hang, h.slow, h.late = map[lease.Op]int{}, map[lease.Op]bool{}, 1, nil
 			h.db.hung, h.db.stalled, h.db.disk = false, 0, disk{}
 		}
 	}

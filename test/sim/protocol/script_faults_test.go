@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/hosthealth"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
 
 // hostStep returns a step that changes something on a host. say is its transcript line, formatted with the host's
@@ -63,9 +63,9 @@ func hostFaults() []step {
 }
 
 // operations are the names of the engine's operations in the language.
-var operations = map[string]hold.Op{
-	"promote": hold.OpPromote, "hold": hold.OpHold, "follow": hold.OpFollow, "hand-over": hold.OpHandOver,
-	"stop": hold.OpStop,
+var operations = map[string]lease.Op{
+	"promote": lease.OpPromote, "hold": lease.OpHold, "follow": lease.OpFollow, "hand-over": lease.OpHandOver,
+	"stop": lease.OpStop,
 }
 
 func databaseFaults() []step {
@@ -97,7 +97,7 @@ func databaseFaults() []step {
 			}},
 		hostStep("repair HOST", "databases that hung, stalled or failed an operation work again", "%s is repaired",
 			func(_ *script, h *host) error {
-				h.db.hung, h.db.stalled, h.db.disk, h.fail = false, 0, disk{}, map[hold.Op]int{}
+				h.db.hung, h.db.stalled, h.db.disk, h.fail = false, 0, disk{}, map[lease.Op]int{}
 				return nil
 			}),
 	}
@@ -109,7 +109,7 @@ func (h *host) destroyData() {
 	start := h.start
 	h.w.after(time.Millisecond, func() {
 		if h.alive && h.start == start {
-			h.receive(func() { h.step(hold.EngineExited{Reason: "its data are gone"}) })
+			h.receive(func() { h.step(lease.EngineExited{Reason: "its data are gone"}) })
 		}
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -121,7 +121,7 @@ func waitSteps() []step {
 		until("epoch N", "the record has this epoch",
 			func(s *script, a args) bool { return s.w.record.Epoch >= pair.Epoch(a.number()) }),
 		until("commits are to be held", "the database of the primary begins to hold commits for its mirror",
-			func(s *script, _ args) bool { return s.w.primary().op.Op == hold.OpHold }),
+			func(s *script, _ args) bool { return s.w.primary().op.Op == lease.OpHold }),
 		until("done", "no procedure is under way",
 			func(s *script, _ args) bool { return s.w.record.Procedure == nil }),
 		{words: showsTwo, does: "G1 is broken: only to show what is not promised; the world ends with it",

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -13,17 +13,17 @@ import (
 
 // sessionFence is the part of a host that withholds that session's answers.
 type sessionFence struct {
-	withholder hold.SessionWithholder
-	start      hold.Instant // of the agent process that owns withholder
+	withholder lease.SessionWithholder
+	start      lease.Instant // of the agent process that owns withholder
 	withheld   bool
 	answer     int // the canceled write whose success is withheld; 0: none
 }
 
-func (d *database) listWaiting() []hold.Waiter {
+func (d *database) listWaiting() []lease.Waiter {
 	if !d.held || d.done >= len(d.log) || d.log[len(d.log)-1] == d.canceled {
 		return nil
 	}
-	return []hold.Waiter{{Port: 1, Logged: true}}
+	return []lease.Waiter{{Port: 1, Logged: true}}
 }
 
 func (d *database) hasCanceledWaits() bool {

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/test/need"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -18,14 +18,14 @@ func (a *agent) shutDown(off func()) {
 	start, began := a.start, a.e.now
 	a.e.logf("host %s shuts down", a.name)
 	for _, h := range a.parts {
-		h.step(hold.ShutDown{})
+		h.step(lease.ShutDown{})
 	}
 	var check func()
 	check = func() {
 		pending := func(h *host) bool { return h.managed && !h.state.ShutdownDone(a.now()) }
 		switch {
 		case a.start != start:
-		case a.e.now-began < hold.ShutdownTimeout && (a.frozen || slices.ContainsFunc(a.parts, pending)):
+		case a.e.now-began < lease.ShutdownTimeout && (a.frozen || slices.ContainsFunc(a.parts, pending)):
 			a.e.after(10*time.Millisecond, check)
 		default:
 			for _, h := range a.parts {
@@ -104,7 +104,7 @@ const (
 	handOverGap = 500 * time.Millisecond
 	releaseGap  = 50 * time.Millisecond
 	promptly    = 2 * time.Second
-	afterWait   = hold.ShutdownWaitTimeout + promptly
+	afterWait   = lease.ShutdownWaitTimeout + promptly
 )
 
 func TestShutdownOfPrimary(t *testing.T) {
@@ -135,15 +135,15 @@ func TestShutdownOfPrimary(t *testing.T) {
 			w.hosts["a"].editReport = func(r *pair.Report) { r.AskSwitchover = false }
 		}, pair.KindFailover)},
 		{"handover fails", func(t *testing.T, w *world) {
-			w.hosts["a"].fail[hold.OpHandOver] = 1
+			w.hosts["a"].fail[lease.OpHandOver] = 1
 			w.shutDown(t, promptly, "a")
 			if w.record.Primary != "b" {
 				t.Error(w.summary())
 			}
 		}},
 		{"handover hangs", func(t *testing.T, w *world) {
-			w.hosts["a"].hang[hold.OpHandOver] = true
-			w.shutDown(t, hold.ShutdownHandOverTimeout+afterWait, "a")
+			w.hosts["a"].hang[lease.OpHandOver] = true
+			w.shutDown(t, lease.ShutdownHandOverTimeout+afterWait, "a")
 			w.hosts["a"].boot()
 			w.armedAgain(t)
 		}},
@@ -192,9 +192,9 @@ func TestShutdownWithoutSwitchover(t *testing.T) {
 		{"a slow stop is not taken for a hang", func(t *testing.T, w *world) {
 			w.loseWitness()
 			a := w.hosts["a"]
-			a.hang[hold.OpHandOver] = true
+			a.hang[lease.OpHandOver] = true
 			a.shutDown(func() {})
-			w.runUntil(afterWait, func() bool { return a.op.Op == hold.OpHandOver })
+			w.runUntil(afterWait, func() bool { return a.op.Op == lease.OpHandOver })
 			a.db.hung = true
 			if w.run(20 * time.Second); !a.db.running {
 				t.Error("the database was killed")
@@ -341,7 +341,7 @@ func TestDrainReleasesCommits(t *testing.T) {
 			w.armedAgain(t)
 		}},
 		{"commits cannot be released: not safe, and armed again", func(t *testing.T, w *world) {
-			w.hosts["a"].fail[hold.OpReleaseCommits] = 1 << 30
+			w.hosts["a"].fail[lease.OpReleaseCommits] = 1 << 30
 			if w.runCampaign(t, campaign.Drain, "b") {
 				t.Error("the drain is done although commits wait")
 			}

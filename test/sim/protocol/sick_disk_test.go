@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/hosthealth"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -26,12 +26,12 @@ type disk struct {
 func (d disk) hangs() bool { return d.condition == hosthealth.DiskHung }
 
 // blocks reports whether an operation waits for the disk. Even a stop does, because the processes cannot exit.
-func (d disk) blocks(op hold.Op) bool {
-	return d.hangs() && op != hold.OpHold && op != hold.OpReleaseCommits
+func (d disk) blocks(op lease.Op) bool {
+	return d.hangs() && op != lease.OpHold && op != lease.OpReleaseCommits
 }
 
-func (d disk) delay(op hold.Op) time.Duration {
-	if d.condition == hosthealth.DiskSlow && op == hold.OpHandOver {
+func (d disk) delay(op lease.Op) time.Duration {
+	if d.condition == hosthealth.DiskSlow && op == lease.OpHandOver {
 		return slowCheckpoint
 	}
 	return 0
@@ -75,7 +75,7 @@ func (h *host) judgeHealth() {
 	}
 	if v := hosthealth.Judge(e); v != h.verdict && h.managed {
 		h.verdict = v
-		h.step(hold.HealthJudged{Verdict: v})
+		h.step(lease.HealthJudged{Verdict: v})
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -146,7 +146,7 @@ func TestSiteLostAfterBreakGlass(t *testing.T) {
 	w.cut("a", "w")
 	w.powerOffHosts("b", "t")
 	w.run(10 * time.Second)
-	a.step(hold.Override{})
+	a.step(lease.Override{})
 	w.run(10 * time.Second)
 	if !a.hasUnrecordedOverride() {
 		t.Fatalf("a has not broken glass; %s", w.summary())

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -144,7 +144,7 @@ func TestSiteFailover(t *testing.T) {
 			w.isolateHosts(north...)
 			w.waitFor(t, siteLimit, "a is about to stop", func() bool { return a.fenceAt.Sub(a.now()) < 2*tick })
 			a.freeze()
-			w.after(w.record.Policy.Lease+hold.FenceTime, a.db.kill)
+			w.after(w.record.Policy.Lease+lease.FenceTime, a.db.kill)
 			if w.waitFor(t, siteLimit, "s serves", w.hosts["s"].db.isOpen); a.db.running {
 				t.Error("programs on the mirror's host can still write on a")
 			}
@@ -152,7 +152,7 @@ func TestSiteFailover(t *testing.T) {
 		{"standby grants again after it reported no promise", func(t *testing.T, w *world) {
 			a := w.hosts["a"]
 			w.isolateHosts(north...)
-			request := hold.PartnerRequest{Host: "a", Says: a.state.PartnerMessage()}
+			request := lease.PartnerRequest{Host: "a", Says: a.state.PartnerMessage()}
 			waitForProposal[pair.StartProcedure](t, w)
 			w.hosts["s"].step(request) // delayed in the network
 			w.wantNoWrites(t, siteLimit)
@@ -265,7 +265,7 @@ func TestSiteLease(t *testing.T) {
 	runSiteScenarios(t, pair.Protection{SiteLimit: siteLimit}, []scenario{
 		{"only the link, the other site or the witness fails: no commit waits", func(t *testing.T, w *world) {
 			from := w.now
-			for _, w.reportInterval = range []time.Duration{0, reporting.MaxInterval} {
+			for _, w.reportInterval = range []time.Duration{0, timing.MaxReportInterval} {
 				for _, fault := range []func(){
 					func() { w.cutBetween(north, south...) }, func() { w.powerOffHosts(south...) }, w.loseWitness,
 				} {
@@ -359,7 +359,7 @@ func TestSiteLease(t *testing.T) {
 			w.cut("a", "w")
 			w.powerOffHosts("b")
 			w.run(5 * time.Second)
-			w.hosts["a"].step(hold.Override{})
+			w.hosts["a"].step(lease.Override{})
 			w.run(2 * siteLimit)
 			if w.hosts["a"].file.Override {
 				t.Error("a serves alone, although the witness may promote s")
@@ -371,7 +371,7 @@ func TestSiteLease(t *testing.T) {
 // TestSiteArming checks that the primary is bound from the moment it asks to arm (rule R23).
 func TestSiteArming(t *testing.T) {
 	// askToArm returns an answer that a had not received when it asked. It receives no later one.
-	askToArm := func(t *testing.T, w *world) hold.WitnessResponse {
+	askToArm := func(t *testing.T, w *world) lease.WitnessResponse {
 		t.Helper()
 		w.mustSubmit(t, w.protectionRequest(pair.Protection{SiteLimit: siteLimit}))
 		waitForProposal[pair.ArmSite](t, w)
@@ -454,7 +454,7 @@ func TestSiteDisarmNeedsNoSlot(t *testing.T) {
 		t.Fatal("a pair is not site-armed")
 	}
 	from := e.now
-	e.slots, e.reportInterval = 0, reporting.MaxInterval
+	e.slots, e.reportInterval = 0, timing.MaxReportInterval
 	e.electLeader(election)
 	e.agentOf("s").powerOff()
 	e.run(siteLimit)

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -80,25 +80,25 @@ func (d *database) ackEarly(ids ...int) {
 }
 
 // listWarnings returns the warnings of a running primary.
-func (d *database) listWarnings() (list []hold.Warning) {
+func (d *database) listWarnings() (list []lease.Warning) {
 	if d.h.w.now < d.unfitUntil {
-		list = append(list, hold.Warning{
-			Code: "subscription_not_synchronous", Severity: hold.SeverityCritical, Text: "a subscription does not wait",
+		list = append(list, lease.Warning{
+			Code: "subscription_not_synchronous", Severity: lease.SeverityCritical, Text: "a subscription does not wait",
 		})
 	}
 	if d.h.w.now < d.loweredUntil {
-		list = append(list, hold.Warning{
-			Code: "commits_not_synchronous", Severity: hold.SeverityCritical, Text: "commits do not wait",
+		list = append(list, lease.Warning{
+			Code: "commits_not_synchronous", Severity: lease.SeverityCritical, Text: "commits do not wait",
 		})
 	}
 	if d.hasCanceledWaits() {
-		list = append(list, hold.Warning{Code: "canceled_waits", Severity: hold.SeverityWarning, Text: "a wait was canceled"})
+		list = append(list, lease.Warning{Code: "canceled_waits", Severity: lease.SeverityWarning, Text: "a wait was canceled"})
 	}
 	return list
 }
 
 // examine stands in for the agent's examiner. It is called before a rejoin changes the copy.
-func (h *host) examine(do hold.Do, primary *database) {
+func (h *host) examine(do lease.Do, primary *database) {
 	if h.examined.Epoch == uint64(h.opEpoch) {
 		return
 	}

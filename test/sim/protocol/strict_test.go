@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -61,7 +61,7 @@ func TestStrict(t *testing.T) {
 		}},
 		{"removal fails after commits were released: they wait again", func(t *testing.T, w *world) {
 			w.powerOffHosts("b", "c")
-			w.hosts["a"].fail[hold.OpLetGo] = 1 << 30
+			w.hosts["a"].fail[lease.OpLetGo] = 1 << 30
 			w.mustSubmit(t, pair.RemoveRequest{})
 			w.run(w.record.Policy.ReleaseTimeout + time.Second)
 			w.servedBy(t, "a", w.now-10*time.Second, stall)
@@ -78,7 +78,7 @@ func TestStrict(t *testing.T) {
 			w.loseWitness()
 			w.powerOffHosts("b", "c", "s", "t")
 			w.run(5 * time.Second)
-			w.hosts["a"].step(hold.Override{})
+			w.hosts["a"].step(lease.Override{})
 			w.run(6 * time.Second)
 			w.servedBy(t, "a", w.now-time.Second, stall)
 			w.electLeader(0)

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
 )
 
 // TestTextWrongSteps: an error in a scenario is reported with its line.
@@ -123,7 +123,7 @@ func TestTextIsStable(t *testing.T) {
 func TestTextStory(t *testing.T) {
 	s := &script{}
 	s.play(t, "pair")
-	s.w.hosts["b"].fail[hold.OpFollow] = 3
+	s.w.hosts["b"].fail[lease.OpFollow] = 3
 	transcript := s.play(t, "crash database b\nuntil armed\nrun 20s\nwrites")
 	if !strings.Contains(transcript, "b: database is made to follow (4 times)\n") {
 		t.Errorf("attempts are not counted:\n%s", transcript)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 )
 
 // database is one copy of a small replicated database: its disk and, if running, its process. It outlives agents.

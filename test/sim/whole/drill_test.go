@@ -150,7 +150,7 @@ func TestDrills(t *testing.T) {
 		// Unlike the drilled host, a host that is really lost does not accept writes for the rest of its lease.
 		want := time.Duration(measured.Gap) * time.Millisecond
 		if measured.Degree == "plug" {
-			want += lease - guard
+			want += leaseDuration - guard
 		}
 		if away := time.Duration(measured.Away) * time.Millisecond; (away - want).Abs() > guard {
 			p.t.Errorf("the drill reports an outage of %v, want %v", away, want)
@@ -161,7 +161,7 @@ func TestDrills(t *testing.T) {
 			m, err := p.admin(p.waitForLeader().id).ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{
 				Pair: "sales", Degree: plug,
 			})
-			if err != nil || m.GetAway().AsDuration() < guard || m.GetSilence().AsDuration() < 2*lease {
+			if err != nil || m.GetAway().AsDuration() < guard || m.GetSilence().AsDuration() < 2*leaseDuration {
 				p.t.Errorf("%v, %v", m, err)
 			}
 			p.checkUnaffected(normalGap)
@@ -195,7 +195,7 @@ func TestDrills(t *testing.T) {
 		{"pull the plug", "R1 R5", func(p *scenarioRun) {
 			p.startDrill(plug, witnessv1.DrillStep_DRILL_STEP_AWAY)
 			p.untilOpen(p.b, 10*time.Second)
-			p.fencedAt(p.a, p.a.tap.lastSent(true, true)+lease-guard)
+			p.fencedAt(p.a, p.a.tap.lastSent(true, true)+leaseDuration-guard)
 			home(p)
 		}},
 		{"pull the plug, leader lost", "R4 R13", func(p *scenarioRun) {

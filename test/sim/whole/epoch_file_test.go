@@ -71,7 +71,7 @@ func TestReleasedStaysReleased(t *testing.T) {
 		p.a.startAgent()
 		time.Sleep(time.Second)
 		p.net.Rejoin("a-db")
-		time.Sleep(lease)
+		time.Sleep(leaseDuration)
 		if at := p.openedAt(p.a); at >= 0 {
 			p.t.Errorf("%s opened at %v in an epoch that it had released", p.a.name, at)
 		}
@@ -152,7 +152,7 @@ func gateScenes() map[string]func(p *scenarioRun) {
 			for _, n := range p.nodes {
 				p.net.Heal(n.id, "a")
 			}
-			time.Sleep(lease)
+			time.Sleep(leaseDuration)
 			if at := p.openedAt(p.a); at >= 0 {
 				p.t.Errorf("%s opened at %v on an answer to a request of %v", p.a.name, at, p.a.tap.lastSent(true, false))
 			}
@@ -163,7 +163,7 @@ func gateScenes() map[string]func(p *scenarioRun) {
 			p.b.cutWitness()
 			p.a.stopAgent()
 			p.a.isolate()
-			time.Sleep(lease)
+			time.Sleep(leaseDuration)
 			started := p.now()
 			p.a.startAgent()
 			time.Sleep(time.Second)
@@ -178,8 +178,8 @@ func gateScenes() map[string]func(p *scenarioRun) {
 			p.a.stopAgent()
 			time.Sleep(time.Second)
 			p.a.startAgent()
-			time.Sleep(lease)
-			p.fencedAt(p.a, last+lease-guard)
+			time.Sleep(leaseDuration)
+			p.fencedAt(p.a, last+leaseDuration-guard)
 			shut(p)
 		},
 	}
@@ -192,7 +192,7 @@ func (p *scenarioRun) exposeAndLoseWitness() {
 	for _, n := range p.nodes {
 		n.losePower()
 	}
-	time.Sleep(lease)
+	time.Sleep(leaseDuration)
 	p.checkUnaffected(mirrorTimeout + 2*checkInterval + 150*time.Millisecond)
 	p.from = p.now()
 }

@@ -155,7 +155,7 @@ func mirrorRows() []scenario {
 			p.from = p.now()
 			p.b.losePower()
 			time.Sleep(10 * time.Second)
-			p.fencedAt(p.a, p.a.tap.lastSent(true, true)+lease-guard)
+			p.fencedAt(p.a, p.a.tap.lastSent(true, true)+leaseDuration-guard)
 		}},
 		{"mirror's agent restarts", "R7", func(p *scenarioRun) {
 			p.b.stopAgent()
@@ -188,7 +188,7 @@ func primaryRows() []scenario {
 		{"primary isolated but alive", "R1 R5", func(p *scenarioRun) {
 			p.a.isolate()
 			p.untilOpen(p.b, 10*time.Second)
-			p.fencedAt(p.a, p.a.tap.lastSent(true, true)+lease-guard)
+			p.fencedAt(p.a, p.a.tap.lastSent(true, true)+leaseDuration-guard)
 			p.promotedAfterLeases()
 			time.Sleep(10 * time.Second)
 			p.a.rejoin()
@@ -198,15 +198,15 @@ func primaryRows() []scenario {
 		{"primary's database hangs", "R9", func(p *scenarioRun) {
 			p.db(p.a).setHung(true)
 			p.untilOpen(p.b, 15*time.Second)
-			p.checkInstant("mirror serves", p.openedAt(p.b), p.from+3*lease-checkInterval,
-				p.from+3*lease+checkInterval+promotionDelay)
+			p.checkInstant("mirror serves", p.openedAt(p.b), p.from+3*leaseDuration-checkInterval,
+				p.from+3*leaseDuration+checkInterval+promotionDelay)
 			p.checkEpoch(1)
 		}},
 		{"leader and primary host lost together", "R4 R5", func(p *scenarioRun) {
 			p.waitForLeader().losePower()
 			p.a.losePower()
 			p.untilOpen(p.b, 10*time.Second)
-			grace := p.lastTerm().at + lease
+			grace := p.lastTerm().at + leaseDuration
 			p.checkInstant("mirror serves", p.openedAt(p.b), grace, grace+promotionDelay)
 		}},
 		{"primary and witness lost", "R4 R5", func(p *scenarioRun) {
@@ -222,7 +222,7 @@ func primaryRows() []scenario {
 				n.start()
 			}
 			p.untilOpen(p.b, 10*time.Second)
-			grace := p.lastTerm().at + lease
+			grace := p.lastTerm().at + leaseDuration
 			p.checkInstant("mirror serves", p.openedAt(p.b), grace, grace+promotionDelay)
 		}},
 		{"all lost, mirror and witness meet first, armed", "R4 R5 R7", func(p *scenarioRun) {
@@ -274,8 +274,8 @@ func primaryRows() []scenario {
 // receipt of requests sent before the fault.
 func (p *scenarioRun) promotedAfterLeases() {
 	p.t.Helper()
-	p.checkInstant("mirror serves", p.openedAt(p.b), p.a.tap.lastSent(true, true)+hop+lease+promoteTime,
-		p.from+lease+promotionDelay)
+	p.checkInstant("mirror serves", p.openedAt(p.b), p.a.tap.lastSent(true, true)+hop+leaseDuration+promoteTime,
+		p.from+leaseDuration+promotionDelay)
 }
 
 // leaseKept checks the longest time between two requests that were granted a witness lease. With these tests'

@@ -11,9 +11,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/agent/watchdog"
 )
 
 const linkPort = ":7412"
@@ -83,12 +83,12 @@ func (h *host) startAgent() {
 		connect = h.tap.dial
 	}
 	a, err := agent.New(c, agent.Options{
-		Clock:   func() hold.Instant { return hold.Instant(h.clock + w.now()) },
+		Clock:   func() lease.Instant { return lease.Instant(h.clock + w.now()) },
 		Dial:    func(ctx context.Context, to string) (net.Conn, error) { return connect(ctx, network, to) },
 		Engines: engines, Logger: w.logger(h.name),
-		StartGuard: func() (deadman.Process, error) { // It only answers.
+		StartGuard: func() (watchdog.Process, error) { // It only answers.
 			output, input := io.Pipe()
-			return deadman.Process{Input: input, Output: output, Kill: func() {}}, nil
+			return watchdog.Process{Input: input, Output: output, Kill: func() {}}, nil
 		},
 		Listen: func(address string) (net.Listener, error) {
 			_, port, err := net.SplitHostPort(address)

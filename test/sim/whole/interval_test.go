@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/reporting"
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/internal/protocol/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestLongReportInterval runs real agents and nodes at an interval that outlasts the witness's lease.
@@ -24,7 +24,7 @@ func TestLongReportInterval(t *testing.T) {
 				p.t.Fatal(err)
 			}
 		}
-		interval := reporting.Interval(2*absentPairs + 2)
+		interval := timing.ReportInterval(2*absentPairs + 2)
 		time.Sleep(time.Minute) // until the agents have probed the third node
 		from := p.now()
 		time.Sleep(5 * interval)
@@ -38,11 +38,11 @@ func TestLongReportInterval(t *testing.T) {
 		p.checkUnaffected(normalGap)
 
 		p.waitUntil("the witness's lease has expired", 2*interval, func() bool {
-			return len(p.a.tap.reportsSince(p.now()-lease)) == 0
+			return len(p.a.tap.reportsSince(p.now()-leaseDuration)) == 0
 		})
 		from = p.now()
 		p.db(p.a).crash()
-		time.Sleep(lease)
+		time.Sleep(leaseDuration)
 		if gap, r := p.sales.longestGap(from, p.now()), p.localRecord(p.waitForLeader(), "sales"); gap > promotionDelay ||
 			r.GetPrimary() != "b" {
 			p.t.Errorf("after a crash %s is primary, and clients waited %v", r.GetPrimary(), gap)

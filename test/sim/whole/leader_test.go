@@ -83,7 +83,7 @@ func TestNoGrantBeforeTheBarrier(t *testing.T) {
 		})
 		p.a.isolate()
 		last := p.a.tap.lastSent(true, true)
-		time.Sleep(last + lease - 20*time.Millisecond - p.now())
+		time.Sleep(last + leaseDuration - 20*time.Millisecond - p.now())
 		slow.disk.Hang()
 		// The new primary reports no further changes.
 		p.db(p.b).onOpen = func() {
@@ -133,8 +133,8 @@ func TestGraceAfterElection(t *testing.T) {
 		p.a.cutWitness()
 		p.waitForLeader().kill()
 		p.untilOpen(p.b, 10*time.Second)
-		p.fencedAt(p.a, p.a.tap.lastSent(true, false)+lease-guard)
-		grace := p.lastTerm().at + lease
+		p.fencedAt(p.a, p.a.tap.lastSent(true, false)+leaseDuration-guard)
+		grace := p.lastTerm().at + leaseDuration
 		p.checkInstant("mirror serves", p.openedAt(p.b), grace, grace+promotionDelay)
 	})
 }
@@ -152,8 +152,8 @@ func TestWatchEndsWithItsTerm(t *testing.T) {
 		p.a.cutWitness()
 		p.transferLeadership(first)
 		p.untilOpen(p.b, 10*time.Second)
-		p.fencedAt(p.a, p.a.tap.lastSent(true, false)+lease-guard)
-		grace := p.lastTerm().at + lease
+		p.fencedAt(p.a, p.a.tap.lastSent(true, false)+leaseDuration-guard)
+		grace := p.lastTerm().at + leaseDuration
 		p.checkInstant("mirror serves", p.openedAt(p.b), grace, grace+promotionDelay)
 	})
 }
@@ -188,7 +188,7 @@ func TestReceiptIsTheLeaders(t *testing.T) {
 		p.logf("the relayed heartbeats arrive")
 		p.net.Heal(relay.id, leader.id)
 		p.untilOpen(p.b, 10*time.Second)
-		p.fencedAt(p.a, last+lease-guard)
-		p.checkInstant("mirror serves", p.openedAt(p.b), receipt+lease, receipt+lease+promotionDelay)
+		p.fencedAt(p.a, last+leaseDuration-guard)
+		p.checkInstant("mirror serves", p.openedAt(p.b), receipt+leaseDuration, receipt+leaseDuration+promotionDelay)
 	})
 }

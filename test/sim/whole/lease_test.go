@@ -12,14 +12,14 @@ func TestLeaseCountsFromSending(t *testing.T) {
 		testScenario(t, func(p *scenarioRun) {
 			p.onlyWitness()
 			p.slowAnswers("n1", "n2", "n3")
-			p.fencedAt(p.a, p.a.tap.lastSent(true, false)+lease-guard)
+			p.fencedAt(p.a, p.a.tap.lastSent(true, false)+leaseDuration-guard)
 		})
 	})
 	t.Run("partner", func(t *testing.T) {
 		testScenario(t, func(p *scenarioRun) {
 			p.onlyPartner()
 			p.slowAnswers("b")
-			p.fencedAt(p.a, p.a.tap.lastSent(false, true)+lease-guard)
+			p.fencedAt(p.a, p.a.tap.lastSent(false, true)+leaseDuration-guard)
 		})
 	})
 }
@@ -48,7 +48,7 @@ func (p *scenarioRun) slowAnswers(from ...string) {
 	if last < p.from || last > arrival-500*time.Millisecond {
 		p.t.Fatalf("the answer to the request of %v has not arrived at %v", last, arrival)
 	}
-	time.Sleep(lease)
+	time.Sleep(leaseDuration)
 }
 
 // TestPromiseOutlivesTheAgent is rule R7: a restarted agent must assume that it has just granted a partner lease.
@@ -62,8 +62,8 @@ func TestPromiseOutlivesTheAgent(t *testing.T) {
 		p.b.startAgent()
 		started := p.now()
 		p.untilOpen(p.b, 10*time.Second)
-		p.fencedAt(p.a, p.a.tap.lastSent(false, true)+lease-guard)
-		p.checkInstant("mirror serves", p.openedAt(p.b), started+lease, started+lease+promotionDelay)
+		p.fencedAt(p.a, p.a.tap.lastSent(false, true)+leaseDuration-guard)
+		p.checkInstant("mirror serves", p.openedAt(p.b), started+leaseDuration, started+leaseDuration+promotionDelay)
 	})
 }
 
@@ -75,7 +75,7 @@ func TestPromiseIsKept(t *testing.T) {
 		p.a.isolate()
 		last := p.a.tap.lastSent(false, true)
 		p.untilOpen(p.b, 10*time.Second)
-		p.fencedAt(p.a, last+lease-guard)
-		p.checkInstant("mirror serves", p.openedAt(p.b), last+hop+lease, p.from+lease+promotionDelay)
+		p.fencedAt(p.a, last+leaseDuration-guard)
+		p.checkInstant("mirror serves", p.openedAt(p.b), last+hop+leaseDuration, p.from+leaseDuration+promotionDelay)
 	})
 }

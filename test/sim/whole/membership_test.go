@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // savedNodes are the addresses that the host's agent would try after a restart.
@@ -61,7 +61,7 @@ func TestAgentsLearnNodesWithoutAnElection(t *testing.T) {
 		leader.kill()
 		time.Sleep(5 * time.Second)
 		p.onlyWitness()
-		time.Sleep(3 * lease)
+		time.Sleep(3 * leaseDuration)
 		p.checkUnaffected(normalGap)
 	})
 }
@@ -90,7 +90,7 @@ func TestRemovedNodeHoldsNoAgent(t *testing.T) {
 			}
 		}
 		p.onlyWitness()
-		time.Sleep(3 * lease)
+		time.Sleep(3 * leaseDuration)
 		p.checkUnaffected(normalGap)
 	})
 }

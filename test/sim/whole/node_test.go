@@ -14,7 +14,7 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 	"github.com/witnessd/witnessd/witnessd"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )

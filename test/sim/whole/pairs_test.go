@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // The sizes of the long tests; a nightly run asks for more.
@@ -38,7 +38,7 @@ func TestHundredsOfPairs(t *testing.T) {
 		w := newWorld(t)
 		w.taps = false
 		createManyPairs(w, *pairsFlag)
-		time.Sleep(lease) // all current leases were granted in steady state
+		time.Sleep(leaseDuration) // all current leases were granted in steady state
 		before := w.listPairs()
 		from := w.now()
 		leader := w.waitForLeader()

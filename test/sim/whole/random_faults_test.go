@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 const (
@@ -136,7 +136,7 @@ func (c *randomRun) hostFaults() []fault {
 	restart := func(h *host) {
 		if h.stop != nil {
 			h.stopAgent()
-			time.Sleep(c.upTo(lease / 2))
+			time.Sleep(c.upTo(leaseDuration / 2))
 			h.startAgent()
 		}
 	}

@@ -62,7 +62,7 @@ func testScenario(t *testing.T, scene func(p *scenarioRun)) {
 func (p *scenarioRun) onlyWitness() {
 	p.logf("cut the agents from each other")
 	p.net.CutBoth("a", "b")
-	time.Sleep(lease + heartbeat)
+	time.Sleep(leaseDuration + heartbeat)
 	p.t.Helper()
 	if p.before = p.armedRecord("sales"); p.before == nil {
 		p.t.Fatal("the pair is not armed any more")
@@ -73,7 +73,7 @@ func (p *scenarioRun) onlyWitness() {
 // onlyPartner leaves only the partner lease: the primary is cut off from the witness, whose lease has expired.
 func (p *scenarioRun) onlyPartner() {
 	p.a.cutWitness()
-	time.Sleep(lease + heartbeat)
+	time.Sleep(leaseDuration + heartbeat)
 	p.from = p.now()
 }
 

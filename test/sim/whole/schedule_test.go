@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestScheduleOutlivesItsLeader: the next leader starts a scheduled operation on time, and not before.
@@ -56,7 +56,7 @@ func TestFailback(t *testing.T) {
 			p.t.Fatal(err)
 		}
 		p.a.losePower()
-		time.Sleep(3 * lease)
+		time.Sleep(3 * leaseDuration)
 		p.a.boot()
 		for _, want := range []string{"b", "a"} {
 			time.Sleep(3 * time.Minute)

@@ -70,7 +70,7 @@ func TestSpares(t *testing.T) {
 			p.replaceLostMirror(false)
 			p.checkUnaffected(mirrorTimeout + heartbeat)
 			p.a.losePower()
-			p.untilOpen(c, lease+time.Second)
+			p.untilOpen(c, leaseDuration+time.Second)
 			p.clearFaults()
 			p.untilSpare(p.b)
 		}},

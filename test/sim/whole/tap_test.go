@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 )
 
 // tap passively captures one agent process's traffic with the witness and its partner.

@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // TestTargets compares the witness's estimated and recorded failover cost with what clients see.
@@ -30,7 +30,7 @@ func checkTargets(p *scenarioRun) {
 		}
 	}
 	estimate := p.livePair().GetEstimate()
-	about("outage of an armed pair", estimate.GetOutage(), lease+500*time.Millisecond)
+	about("outage of an armed pair", estimate.GetOutage(), leaseDuration+500*time.Millisecond)
 	if estimate.GetLoss().AsDuration() != 0 || estimate.GetLossOpen() != "" {
 		t.Errorf("an armed pair would lose %v", estimate)
 	}

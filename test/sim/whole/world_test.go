@@ -13,13 +13,13 @@ import (
 	"google.golang.org/grpc"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/raftstore/raftstoretest"
+	"github.com/witnessd/witnessd/test/fake/raftstoretest"
 )
 
 // The default profile, which the pairs of these tests have.
 const (
 	heartbeat     = 500 * time.Millisecond
-	lease         = 3 * time.Second
+	leaseDuration = 3 * time.Second
 	guard         = 300 * time.Millisecond
 	mirrorTimeout = 2 * time.Second
 

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/config"
-	agentcommand "github.com/witnessd/witnessd/cmd/witness-agent/command"
-	ctlcommand "github.com/witnessd/witnessd/cmd/witnessctl/command"
-	nodecommand "github.com/witnessd/witnessd/cmd/witnessd/command"
+	"github.com/witnessd/witnessd/cmd/witness-agent/agentcmd"
+	"github.com/witnessd/witnessd/cmd/witnessctl/cli"
+	"github.com/witnessd/witnessd/cmd/witnessd/nodecmd"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -35,7 +35,7 @@ func buildIndex(t *testing.T) *index {
 	x := &index{
 		files: map[string]string{}, words: map[string]bool{}, keys: map[string]map[string]bool{},
 		programs: map[string]*cobra.Command{
-			"witnessctl": ctlcommand.New(), "witnessd": nodecommand.New(), "witness-agent": agentcommand.New(),
+			"witnessctl": cli.Command(), "witnessd": nodecmd.Command(), "witness-agent": agentcmd.Command(),
 		},
 	}
 	for _, root := range x.programs {
@@ -46,7 +46,7 @@ func buildIndex(t *testing.T) *index {
 	}
 	x.addKeys("", reflect.TypeFor[witnessd.Config]())
 	x.addKeys("", reflect.TypeFor[config.Config]())
-	x.addKeys("", reflect.TypeFor[ctlcommand.Settings]())
+	x.addKeys("", reflect.TypeFor[cli.Settings]())
 	x.keys[""]["defaults"], x.keys[""]["pairs"] = true, true // of witnessctl apply; test/e2e/apply runs that example
 	tree := os.DirFS("../../..")
 	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {

@@ -15,18 +15,18 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 const (
 	module      = "github.com/witnessd/witnessd/"
-	measured    = "./witnessd/pair,./agent/hold"
+	measured    = "./witnessd/pair,./agent/lease"
 	simulation  = "test/sim/protocol"
 	randomTests = "^Test(Explore|Random.*|.*Predictions|CampaignsAndDrills|SafeDrains|AdviceAfterLosses|StatedLosses)$"
 )
 
 // testPackages are searched in this order, the closest to the code first.
-var testPackages = []string{"witnessd/pair", "agent/hold", simulation, "witnessd/arbiter", "agent"}
+var testPackages = []string{"witnessd/pair", "agent/lease", simulation, "witnessd/leader", "agent"}
 
 func main() {
 	seeds := flag.Int("seeds", 300, "as for the tests of "+simulation)

@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 // grace is the extra time for a target to run its corpus before fuzzing. A target that takes longer counts as

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 const sample = `package sample
@@ -28,8 +28,8 @@ func TestExits(t *testing.T) { t.Log("last words"); os.Exit(1) }
 // TestTiers runs the tiers of a small module that has a copy of package need.
 func TestTiers(t *testing.T) {
 	need.Time(t)
-	source, err := os.ReadFile("../../../internal/test/need/need.go")
-	slow, errSlow := os.ReadFile("../../../internal/test/need/time.go")
+	source, err := os.ReadFile("../../../test/need/need.go")
+	slow, errSlow := os.ReadFile("../../../test/need/time.go")
 	err = errors.Join(err, errSlow)
 	if t.Chdir(t.TempDir()); err == nil {
 		err = os.CopyFS(".", fstest.MapFS{
@@ -73,7 +73,7 @@ func TestTiers(t *testing.T) {
 
 func TestOnlyTrackedInputsAreReused(t *testing.T) {
 	imports := map[string][]string{"m/engine": {"os/exec"}, "m/test/lab": {"m/enginetest"}, "m/enginetest": {"os/exec"}}
-	const lookup = module + "internal/test/need"
+	const lookup = module + "test/need"
 	imports[lookup] = []string{"os/exec"}
 	for pkg, want := range map[string]bool{"os/exec": true, "m/test/lab": true, "m/engine": false, lookup: false} {
 		if got := importsExec([]string{pkg}, imports); got != want {

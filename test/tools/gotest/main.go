@@ -22,16 +22,16 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 const module = "github.com/witnessd/witnessd/"
 
 // slowest lists the packages that start first, so that the others run beside them.
 var slowest = []string{
-	"witnessd", "agent/internal/sqlserver/conformance", "agent/engine/sqlserver/availability", "test/sim/protocol",
-	"agent/engine/sqlserver/mirroring", "test/sim/whole", "agent", "test/fleet", "test/e2e/crash",
+	"witnessd", "agent/engine/sqlserver/conformance", "agent/engine/sqlserver/availability", "test/sim/protocol",
+	"agent/engine/sqlserver/mirroring", "test/sim/whole", "agent", "test/lab", "test/e2e/crash",
 }
 
 type options struct {

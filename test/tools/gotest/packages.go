@@ -23,9 +23,7 @@ var (
 	testSupport = regexp.MustCompile(`test(/|$)`)
 	// raceScope matches the long-running parts of the product.
 	raceScope = regexp.MustCompile(
-		`^(agent|client|raftstore|witnessd|cmd/witnessctl|internal/(clock|console|safefile))(/|$)`)
-	// oneShot matches the parts of raceScope that only short commands run.
-	oneShot = regexp.MustCompile(`^agent/engine/sqlserver/internal/`)
+		`^(agent|client|raftstore|witnessd|cmd/witnessctl|internal/(console|sys/clock|sys/filesys|sys/systemd|sys/socket))(/|$)`)
 )
 
 // goPackage is what go list reports about a package, and its tests.
@@ -51,7 +49,7 @@ func (p *goPackage) rank() int {
 
 // isConcurrent reports whether the package is tested with the race detector. Code that only computes is not.
 func (p *goPackage) isConcurrent() bool {
-	longRunning := raceScope.MatchString(p.path()) && !oneShot.MatchString(p.path())
+	longRunning := raceScope.MatchString(p.path())
 	return longRunning && slices.ContainsFunc(p.Imports, func(imported string) bool {
 		return slices.Contains([]string{"context", "net", "net/http", "sync", "sync/atomic"}, imported)
 	})
@@ -106,7 +104,7 @@ func loadPackages(patterns []string) ([]*goPackage, error) {
 // Package need only looks programs up, which Go's cache tracks.
 func importsExec(list []string, imports map[string][]string) bool {
 	return slices.ContainsFunc(list, func(pkg string) bool {
-		if pkg == module+"internal/test/need" {
+		if pkg == module+"test/need" {
 			return false
 		}
 		return pkg == "os/exec" || testSupport.MatchString(pkg) && importsExec(imports[pkg], imports)

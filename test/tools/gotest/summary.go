@@ -13,8 +13,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 // event is a line of go test -json.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/need"
+	"github.com/witnessd/witnessd/test/report"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // TestResume interrupts a run in its last job, resumes it, and starts the next one.
@@ -30,7 +30,7 @@ func TestResume(t *testing.T) {
 	interrupted, interrupt := context.WithCancel(t.Context())
 	go func() {
 		defer interrupt()
-		_ = poll.Until(t.Context(), minute, func() error { _, err := os.Stat("started"); return err })
+		_ = testenv.Poll(t.Context(), minute, func() error { _, err := os.Stat("started"); return err })
 	}()
 	run := func(ctx context.Context, last string, seeds int) {
 		t.Helper()

@@ -22,9 +22,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/poll"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/report"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // cleanupTimeout is how long the processes of a stopped job have to remove their servers and namespaces.
@@ -241,7 +241,7 @@ func runScript(ctx context.Context, script, prefix string, env ...string) error 
 		return err
 	}
 	err = cmd.Wait()
-	if !poll.True(context.Background(), cleanupTimeout, func() bool { return syscall.Kill(-cmd.Process.Pid, 0) != nil }) {
+	if !testenv.Eventually(context.Background(), cleanupTimeout, func() bool { return syscall.Kill(-cmd.Process.Pid, 0) != nil }) {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	}
 	_ = os.Remove(prefix + ".bin")

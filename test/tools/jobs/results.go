@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 const (

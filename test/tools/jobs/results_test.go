@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/check"
+	"github.com/witnessd/witnessd/test/report"
 )
 
 const emptyPage = "<!-- make results: apps -->\nold\n<!-- end -->\nprose\n<!-- make results: jobs -->\n<!-- end -->\n"

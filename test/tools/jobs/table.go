@@ -68,7 +68,7 @@ var nightlyJobs = []job{
 	{"exploration", 80 * minute, sideBySide,
 		"build_release 7b530385; " + explore + `-seed $SEED -for 1h -release "$OUT-release"`},
 	{"properties", 10 * minute, once, "RAPID_SEED=$SEED RAPID_CHECKS=3000 " +
-		"gotest ./agent/hold ./agent/link ./internal/pulse ./witnessd/ledger ./witnessd/pair"},
+		"gotest ./agent/lease ./agent/link ./internal/pulse ./witnessd/ledger ./witnessd/pair"},
 	{"planted-bugs", 30 * minute, once, long + "./test/e2e/explore"},
 	{"matrix", 75 * minute, sideBySide, explore + "-run pairs,states"},
 	{"matrix-sites", 30 * minute, sideBySide, explore + "-run sites"},
@@ -91,7 +91,7 @@ var nightlyJobs = []job{
 	{"timeouts", 15 * minute, sideBySide, `run e2e/drivers -engine $ENGINE -partitions 20
 		[ $ENGINE != mariadb ] || run e2e/drivers -engine $ENGINE -partitions 4 -gate-fence`},
 	{"compat", 15 * minute, once, "make compat"},
-	{"power-cuts", 10 * minute, once, "gotest -tags long ./test/fleet -v -run '^TestPowerCuts$' -all-power-cuts"},
+	{"power-cuts", 10 * minute, once, "gotest -tags long ./test/lab -v -run '^TestPowerCuts$' -all-power-cuts"},
 	{"backups", 15 * minute, postgres, long + "./test/nightly/backups"},
 	{"upgrades", 20 * minute, postgres, long + "./test/nightly/upgrade"},
 	{"upgrades", 10 * minute, mariadb, long + "./test/nightly/mariadbupgrade"},
@@ -112,7 +112,7 @@ var nightlyJobs = []job{
 	{"model", 50 * minute, once, "run sim/model"},
 	{"sim", 60 * minute, once, sim + "'^TestExplore$'"},
 	{"sim-focused", 60 * minute, once, sim + "'^Test(Random.*|.*Predictions|CampaignsAndDrills|SafeDrains)$'"},
-	{"sim-clusters", 20 * minute, once, "gotest ./witnessd/internal/cluster -depth 3 -seeds 20000 -seed $SEED"},
+	{"sim-clusters", 20 * minute, once, "gotest ./witnessd/cluster -depth 3 -seeds 20000 -seed $SEED"},
 	{"whole", 30 * minute, once, "gotest ./test/sim/whole -hours 6 -pairs 1000 -drain 30 -seed $SEED"},
 	{"histories", 15 * minute, once, `gotest ./witnessd -run TestHistories -histories 200 -history-seed $SEED
 		CGO_ENABLED=1 gotest -race ./witnessd -run TestHistories -histories 10 -history-seed $SEED`},
@@ -123,7 +123,7 @@ var nightlyJobs = []job{
 	{"fuzz", 40 * minute, once, "run tools/fuzz -each 15s"},
 
 	{"replay", 10 * minute, once,
-		"gotest ./agent/engine/sqlserver/internal/transcripttest -run '^TestReplayConformance$' -all-checks"},
+		"gotest ./test/fake/sqlservertest/transcripttest -run '^TestReplayConformance$' -all-checks"},
 	{"browser", 5 * minute, once, "go test -C test/platform/browser -count=1 -v ."},
 	{"repositories", 10 * minute, once, "go test -C deploy/tools/release -tags long -count=1 ."},
 	{"systemd", 35 * minute, postgres, "make systemd"},

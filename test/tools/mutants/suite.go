@@ -63,13 +63,13 @@ func allSuites() []suite {
 			quick: scenario, deep: [][]string{scenario}},
 		{number: 4, name: wholeSuite, pkg: "./test/sim/whole", test: true, timeout: 6 * time.Minute,
 			quick: short, deep: [][]string{whole}},
-		{number: 5, name: clusterSuite, pkg: "./witnessd/internal/cluster", test: true, timeout: 6 * time.Minute,
+		{number: 5, name: clusterSuite, pkg: "./witnessd/cluster", test: true, timeout: 6 * time.Minute,
 			quick: unit, deep: [][]string{unit}},
 		{number: 6, name: agentSuite, pkg: "./agent", test: true, timeout: 6 * time.Minute,
 			quick: unit, deep: [][]string{unit}},
 		{number: 7, name: postgresSuite, pkg: "./" + postgresDir, test: true, timeout: 6 * time.Minute,
 			quick: engine, deep: [][]string{engine}},
-		{number: 8, name: holdSuite, pkg: "./agent/hold", test: true, timeout: 6 * time.Minute,
+		{number: 8, name: holdSuite, pkg: "./agent/lease", test: true, timeout: 6 * time.Minute,
 			quick: unit, deep: [][]string{unit}},
 	}
 }

@@ -25,13 +25,13 @@ const (
 	verdictFile   = "witnessd/pair/verdict.go"
 	formFile      = "witnessd/pair/verdict_form.go"
 	procedureFile = "witnessd/pair/procedure.go"
-	holdFile      = "agent/hold/hold.go"
-	recordFile    = "agent/hold/record.go"
-	partnerFile   = "agent/hold/partner.go"
-	commitsFile   = "agent/hold/commits.go"
-	releaseFile   = "agent/hold/release.go"
-	sickDiskFile  = "agent/hold/sick_disk.go"
-	operateFile   = "agent/hold/operate.go"
+	holdFile      = "agent/lease/hold.go"
+	recordFile    = "agent/lease/record.go"
+	partnerFile   = "agent/lease/partner.go"
+	commitsFile   = "agent/lease/commits.go"
+	releaseFile   = "agent/lease/release.go"
+	sickDiskFile  = "agent/lease/sick_disk.go"
+	operateFile   = "agent/lease/operate.go"
 )
 
 // oneEdit returns the edits of a mutant that changes a single place.

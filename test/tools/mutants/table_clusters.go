@@ -1,12 +1,12 @@
 package main
 
 const (
-	voterFile         = "internal/vote/voter.go"
-	clusterAdminFile  = "witnessd/internal/cluster/admin.go"
-	clusterDecideFile = "witnessd/internal/cluster/decide.go"
-	clusterRecordFile = "witnessd/internal/cluster/record.go"
-	clusterRulesFile  = "witnessd/internal/cluster/rules.go"
-	clusterWatchFile  = "witnessd/internal/cluster/watch.go"
+	voterFile         = "internal/corosync/vote/voter.go"
+	clusterAdminFile  = "witnessd/cluster/admin.go"
+	clusterDecideFile = "witnessd/cluster/decide.go"
+	clusterRecordFile = "witnessd/cluster/record.go"
+	clusterRulesFile  = "witnessd/cluster/rules.go"
+	clusterWatchFile  = "witnessd/cluster/watch.go"
 )
 
 // clusterMutants returns bugs in the vote for corosync clusters. The arbiter keeps R2 for pairs and clusters alike, so
@@ -47,7 +47,7 @@ func clusterMutants() []mutant {
 			oneEdit(clusterWatchFile, "end.Add(t.Overrun())", "end"),
 			[]command{cluster("TestAutoHandoverOutlastsFrozenAgent")}},
 		{"vote-ends-with-its-client", "C5", "corosync notices at once that qdevice was killed.",
-			oneEdit("internal/vote/timeout.go", "2*t.EchoInterval() + time.Duration(t)", "2 * t.EchoInterval()"),
+			oneEdit("internal/corosync/vote/timeout.go", "2*t.EchoInterval() + time.Duration(t)", "2 * t.EchoInterval()"),
 			[]command{cluster("TestAutoHandoverOutlastsFrozenAgent")}},
 		{"vote-restored-for-either-node", "C6", "A vote that nobody has may go to anybody.",
 			oneEdit(clusterRulesFile, "!m.Verified && m.reportOf(i).Vote != vote.Yes && m.Handover == HandoverManual", "false"),

@@ -2,7 +2,7 @@ package main
 
 const (
 	witnessIncarnationFile = "witnessd/pair/incarnation.go"
-	agentIncarnationFile   = "agent/hold/incarnation.go"
+	agentIncarnationFile   = "agent/lease/incarnation.go"
 )
 
 // incarnationMutants returns bugs in the handling of cloned hosts (R17) and of break glass (R18).
@@ -25,7 +25,7 @@ func incarnationMutants() []mutant {
 			oneEdit(witnessIncarnationFile, "	a.Refused = ReasonDuplicateHost\n",
 				"	a.Refused, a.IncumbentAge = ReasonDuplicateHost, max(1, e.Receipt.Sub(own.At))\n"), []command{sim()}},
 		{"override-with-reachable-partner", "R18", "The operator confirmed that the partner is off.",
-			oneEdit("agent/hold/override.go", "case s.peer.met && now", "case false && now"), breakGlass},
+			oneEdit("agent/lease/override.go", "case s.peer.met && now", "case false && now"), breakGlass},
 		{"longer-lease-overrules-break-glass", "R12 R18", "The host has waited until its partner's report expired.",
 			oneEdit("witnessd/pair/override.go", "w.challengeOf(*r, h).answered >= w.override.since", "true"),
 			[]command{scenario("TestBreakGlassAfterMissedPolicy")}},
@@ -48,6 +48,6 @@ func incarnationMutants() []mutant {
 		{"override-not-relayed", "R18", "The overriding host notifies the witness itself.",
 			oneEdit(partnerFile, "mirror, msg.Override, now", "mirror, false, now"), breakGlass},
 		{"override-in-the-next-epoch", "R18", "The host knows the highest epoch.",
-			oneEdit("agent/hold/override.go", "step := Epoch(overrideEpochs)", "step := Epoch(1)"), breakGlass},
+			oneEdit("agent/lease/override.go", "step := Epoch(overrideEpochs)", "step := Epoch(1)"), breakGlass},
 	}
 }

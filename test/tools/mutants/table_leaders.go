@@ -1,8 +1,8 @@
 package main
 
 const (
-	arbiterFile = "witnessd/arbiter/arbiter.go"
-	confirmFile = "witnessd/arbiter/confirm.go"
+	arbiterFile = "witnessd/leader/arbiter.go"
+	confirmFile = "witnessd/leader/confirm.go"
 )
 
 // leaderMutants returns bugs in leadership confirmation and in a new leader's initial state (R2, R4, R13).

@@ -37,7 +37,7 @@ func leaseMutants() []mutant {
 			[]command{sim()}},
 		{"receipt-time-too-early", "R1",
 			"Heartbeats are regular, so the previous heartbeat's timestamp is good enough.",
-			oneEdit("witnessd/arbiter/heartbeat.go", "sequence: b.Sequence, receipt: b.receipt}",
+			oneEdit("witnessd/leader/heartbeat.go", "sequence: b.Sequence, receipt: b.receipt}",
 				"sequence: b.Sequence, receipt: max(b.receipt-pair.Instant(500*time.Millisecond), 0)}"),
 			[]command{whole("TestReceiptIsTheLeaders")}},
 		{"grant-during-epoch-change", "R3",

@@ -2,7 +2,7 @@ package main
 
 // markMutants returns bugs in how a pair remembers how far it got (R27), and in what a standby may give up (R28).
 func markMutants() []mutant {
-	const dataFile, markFile = "agent/hold/data.go", "witnessd/pair/mark.go"
+	const dataFile, markFile = "agent/lease/data.go", "witnessd/pair/mark.go"
 	primary, mirror := []command{scenario("TestRevertedPrimary")}, []command{scenario("TestRevertedMirror")}
 	restarted := []command{scenario("TestRestartDuringPromotion")}
 	timelines := []command{scenario("TestTimelinesAreUnique")}
@@ -33,7 +33,7 @@ func markMutants() []mutant {
 		{"rebooted-mirror-lost-nothing", "R27", "The mirror has the mark, so it has everything.",
 			oneEdit(lossFile, "restarted := m.OnlyMarksChecked ||", "restarted := false &&"), mirror},
 		{"crashed-mirror-lost-nothing", "R27", "A server recovers everything that it has confirmed.",
-			oneEdit("agent/hold/continuity.go", "*c = continuityUnknown", ""), restarted},
+			oneEdit("agent/lease/continuity.go", "*c = continuityUnknown", ""), restarted},
 		{"loss-final-at-decision", "R27", "The mirror had everything when the witness promoted it.",
 			oneEdit("witnessd/pair/cost.go", "if lossUnknown {", "if false {"), restarted},
 		{"resumed-primary-ignores-mark", "R27", "A primary has everything of its own branch.",

@@ -22,7 +22,7 @@ func postgresMutants() []mutant {
 			oneEdit(postgresDir+"clone.go", "f.checkDiscard(ctx)", "ctx.Err()"),
 			postgres("TestKeepsCommits")},
 		{"postgres-ignores-canceled-waits", "R28", "With synchronous replication, every commit waits for the mirror.",
-			oneEdit(postgresDir+"internal/walreport/summary.go", " && l.Canceled == canceled.Tally{}", ""),
+			oneEdit(postgresDir+"walreport/summary.go", " && l.Canceled == CancelTally{}", ""),
 			postgres("TestCanceledWait")},
 	}
 }

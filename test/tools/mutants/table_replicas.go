@@ -1,7 +1,7 @@
 package main
 
 const (
-	agentReplicaFile = "agent/hold/replica.go"
+	agentReplicaFile = "agent/lease/replica.go"
 	exchangeFile     = "witnessd/pair/exchange.go"
 )
 

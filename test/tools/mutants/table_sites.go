@@ -2,7 +2,7 @@ package main
 
 const (
 	promoteReplicaFile = "witnessd/pair/promote_replica.go"
-	agentSiteFile      = "agent/hold/site.go"
+	agentSiteFile      = "agent/lease/site.go"
 	witnessSiteFile    = "witnessd/pair/site.go"
 )
 

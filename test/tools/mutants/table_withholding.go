@@ -1,6 +1,6 @@
 package main
 
-const withholdFile = "agent/hold/withhold.go"
+const withholdFile = "agent/lease/withhold.go"
 
 // withholdingMutants returns bugs in when a cut-off primary answers its clients (R30).
 func withholdingMutants() []mutant {

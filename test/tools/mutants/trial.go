@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/need"
 )
 
 // verdict is the outcome of running a suite.

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // The files of a data directory. A directory with other files and no log is not demodb's.
@@ -137,7 +137,7 @@ func Init(dir string) (string, error) {
 	}
 	id := rand.Text()
 	return id, errors.Join(c.appendLines([]byte(lineSystem+" "+id+"\n"+linePromote+"\n")), c.file.Close(),
-		safefile.SyncDir(dir))
+		filesys.SyncDir(dir))
 }
 
 // Data is the state of a data directory.

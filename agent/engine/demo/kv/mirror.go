@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // The replication protocol. A mirror dials its primary and sends "MIRROR name system end digest". The primary
@@ -239,7 +239,7 @@ func (s *server) beginCopy(keep bool) (*changeLog, error) {
 			err = errors.Join(err, os.Remove(old))
 		}
 	})
-	if err = errors.Join(err, safefile.SyncDir(s.Dir)); err != nil {
+	if err = errors.Join(err, filesys.SyncDir(s.Dir)); err != nil {
 		return nil, errors.Join(err, log.file.Close())
 	}
 	return log, nil
@@ -248,7 +248,7 @@ func (s *server) beginCopy(keep bool) (*changeLog, error) {
 // finishCopyLocked makes a complete copy the log, and counts the commits that only the replaced log has.
 func (s *server) finishCopyLocked(log *changeLog) error {
 	path := filepath.Join(s.Dir, logFile)
-	err := errors.Join(os.Rename(filepath.Join(s.Dir, copyFile), path), safefile.SyncDir(s.Dir))
+	err := errors.Join(os.Rename(filepath.Join(s.Dir, copyFile), path), filesys.SyncDir(s.Dir))
 	if err == nil && s.aside != "" {
 		s.saved, err = compareLogs(s.aside, path)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // Engine drives the local replicas of a pair's availability groups.
@@ -20,7 +20,7 @@ type Engine struct {
 	lease  *writeLease
 	third  *thirdReplica
 
-	promotePlan, releasePlan, handoverPlan *emergency.Plan[*task]
+	promotePlan, releasePlan, handoverPlan *supervisor.Plan[*task]
 	readiness                              sqlserver.Readiness
 
 	unpaired atomic.Bool

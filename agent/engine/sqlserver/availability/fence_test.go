@@ -8,9 +8,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest/model"
 )
 
 // budget is the timeout of a fence that is expected to kill the process.
@@ -230,7 +229,7 @@ func TestPollFollowsTheProfile(t *testing.T) {
 	a, _ := startHeldPair(t, layout{})
 	a.Knobs().HangClients(true)
 	time.AfterFunc(2500*time.Millisecond, func() { a.Knobs().HangClients(false) })
-	if _, err := a.engine.Observe(timeouts.WithLease(t.Context(), 12*time.Second)); err != nil {
+	if _, err := a.engine.Observe(engine.WithLease(t.Context(), 12*time.Second)); err != nil {
 		t.Error(err)
 	}
 }

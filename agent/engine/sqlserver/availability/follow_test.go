@@ -6,7 +6,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest/model"
 )
 
 const external = "EXEC sp_set_session_context @key = N'external_cluster', @value = N'yes'; "

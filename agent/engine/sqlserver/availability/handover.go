@@ -8,8 +8,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // rollbackTimeout is how long a handover waits for the effect of OFFLINE.
@@ -37,10 +37,10 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 	}, err
 }
 
-func (e *Engine) newHandoverPlan() *emergency.Plan[*task] {
-	return emergency.NewPlan(emergency.HandOver,
-		emergency.Required("mirror", e.checkMirror, e.checkMirror),
-		emergency.Required("offline", checkRights, e.stepDown),
+func (e *Engine) newHandoverPlan() *supervisor.Plan[*task] {
+	return supervisor.NewPlan(supervisor.HandOver,
+		supervisor.Required("mirror", e.checkMirror, e.checkMirror),
+		supervisor.Required("offline", checkRights, e.stepDown),
 	)
 }
 

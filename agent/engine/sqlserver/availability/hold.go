@@ -7,7 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // errorCountRefused is returned by a server that allows no required count beside a configuration-only replica.
@@ -92,15 +92,15 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 	return e.Perform(ctx, "release commits", func(ctx context.Context) error { return e.releasePlan.Run(ctx, &task{}) })
 }
 
-func (e *Engine) newReleasePlan() *emergency.Plan[*task] {
-	return emergency.NewPlan(emergency.Release,
-		emergency.Required("majority", checkThirdVotes, func(ctx context.Context, t *task) (err error) {
+func (e *Engine) newReleasePlan() *supervisor.Plan[*task] {
+	return supervisor.NewPlan(supervisor.Release,
+		supervisor.Required("majority", checkThirdVotes, func(ctx context.Context, t *task) (err error) {
 			if t.snapshot, err = e.poll(ctx); err == nil {
 				e.regainMajority(ctx, t.snapshot)
 			}
 			return err
 		}),
-		emergency.Required("required_count", checkRights, e.lowerCount),
+		supervisor.Required("required_count", checkRights, e.lowerCount),
 	)
 }
 
@@ -108,7 +108,7 @@ func (e *Engine) newReleasePlan() *emergency.Plan[*task] {
 func checkThirdVotes(_ context.Context, t *task) error {
 	for _, v := range t.views {
 		if third, ok := v.configReplica(); ok && !v.thirdConnected() {
-			return emergency.WithRemedy(fmt.Errorf("%s, the configuration-only replica of %s, is not connected, and without "+
+			return supervisor.WithRemedy(fmt.Errorf("%s, the configuration-only replica of %s, is not connected, and without "+
 				"it there is no failover either", third.Server, v.name),
 				"start that instance, and check its endpoint and the CONNECT grants on it; the agent makes it rejoin")
 		}

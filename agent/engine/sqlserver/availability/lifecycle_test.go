@@ -8,7 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest/model"
 )
 
 // A pair's life cycle: commits are held, the primary crashes, the mirror takes over and runs alone, the former

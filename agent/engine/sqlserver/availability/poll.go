@@ -10,8 +10,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // pollTimeout bounds one poll of an instance. Only local polls follow the profile: a failover waits this long for a
@@ -58,7 +57,7 @@ func readSnapshot(ctx context.Context, client *sqlserver.Client, names []string)
 
 // poll reads the local instance and updates the stored state.
 func (e *Engine) poll(ctx context.Context) (snapshot, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, pollTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, pollTimeout))
 	defer cancel()
 	p, err := e.Process.Look(ctx)
 	if err != nil {

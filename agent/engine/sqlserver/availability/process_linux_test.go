@@ -15,10 +15,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
-	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/ports"
-	"github.com/witnessd/witnessd/test/standstill"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // separate is a data replica in a process of its own.
@@ -31,8 +30,8 @@ type separate struct {
 
 func startReal(t *testing.T, name string, third *sqlservertest.Instance) *separate {
 	t.Helper()
-	r := &separate{t: t, cfg: sqlserver.Default(), endpoint: ports.For(t)}
-	r.cfg.Listen, r.cfg.User, r.cfg.PasswordEnv = ports.For(t), "sa", "FAKE_PASSWORD"
+	r := &separate{t: t, cfg: sqlserver.Default(), endpoint: testenv.AddressFor(t)}
+	r.cfg.Listen, r.cfg.User, r.cfg.PasswordEnv = testenv.AddressFor(t), "sa", "FAKE_PASSWORD"
 	r.cfg.ConfigurationReplica = third.Address()
 	r.cfg.Group, r.cfg.StateFile = groupName, filepath.Join(t.TempDir(), "state")
 	r.cfg.Service = service.Config{Command: []string{
@@ -137,7 +136,7 @@ func TestProcesses(t *testing.T) {
 	must(t, b.engine.HoldCommits(t.Context(), a.asPeer()))
 
 	a.waitUntil("complete", func(s engine.State) bool { return s.Following && s.Promotable })
-	standstill.Stop(t, b.pid())
+	testenv.Freeze(t, b.pid())
 	begun := clock.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), budget)
 	defer cancel()

@@ -9,8 +9,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // ErrLacks means that this replica may lack commits. It wraps [engine.ErrNoData], because retries fail until the
@@ -39,12 +39,12 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	})
 }
 
-func (e *Engine) newPromotePlan() *emergency.Plan[*task] {
-	return emergency.NewPlan(emergency.Promote,
-		emergency.Required("groups", func(_ context.Context, t *task) error { return checkUsable(t.views) }, e.openGroups),
-		emergency.Required("majority", e.checkMajority, e.proveCurrent),
-		emergency.Required("failover", checkRights, e.takeOver),
-		emergency.Required("hold_commits", checkRights, e.holdAfterFailover),
+func (e *Engine) newPromotePlan() *supervisor.Plan[*task] {
+	return supervisor.NewPlan(supervisor.Promote,
+		supervisor.Required("groups", func(_ context.Context, t *task) error { return checkUsable(t.views) }, e.openGroups),
+		supervisor.Required("majority", e.checkMajority, e.proveCurrent),
+		supervisor.Required("failover", checkRights, e.takeOver),
+		supervisor.Required("hold_commits", checkRights, e.holdAfterFailover),
 	)
 }
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // resetInterval is the minimum time between two resets of a configuration-only replica: it needs time to connect.
@@ -110,7 +110,7 @@ func (t *thirdReplica) withSession(ctx context.Context, own views, use func(*sql
 		}
 	}
 	if err != nil {
-		return emergency.WithRemedy(fmt.Errorf("read the configuration-only replica at %s: %w", address, err),
+		return supervisor.WithRemedy(fmt.Errorf("read the configuration-only replica at %s: %w", address, err),
 			"check that the instance runs, the key configuration_replica, and the agent's login there")
 	}
 	return use(client, there)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest/model"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // An operator lowers the required count while the mirror is cut off, as the page on error 988 advises. The
@@ -78,7 +78,7 @@ func TestThirdReplicaCannotBeRead(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{})
 	for _, h := range []*host{a, b} {
-		h.cfg.ConfigurationReplica = ports.For(t)
+		h.cfg.ConfigurationReplica = testenv.AddressFor(t)
 		h.startEngine()
 	}
 	b.awaitWarning("promote_majority")
@@ -132,7 +132,7 @@ func TestFormerPrimaryIsNotTrustedBlindly(t *testing.T) {
 	b.promote(a)
 	b.commitRow("rtcxds", "only here")
 	fenceWithin(t, b, time.Minute)
-	a.cfg.ConfigurationReplica = ports.For(t)
+	a.cfg.ConfigurationReplica = testenv.AddressFor(t)
 	a.startEngine()
 	wantError(t, a.engine.Promote(t.Context(), b.asPeer()), engine.ErrNoData, "stale")
 	b.process.crash()

@@ -9,9 +9,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // Problems returns what the engine would report about the configured groups. lease is the pair's. It changes nothing,
@@ -29,10 +29,10 @@ func Problems(ctx context.Context, cfg sqlserver.Config, lease time.Duration) (l
 		return list, nil
 	}
 	if _, err := (&thirdReplica{cfg: cfg}).checkAccess(ctx, l.views); err != nil {
-		list = append(list, emergency.Promote.Failed("majority", err))
+		list = append(list, supervisor.Promote.Failed("majority", err))
 	}
 	if err := checkThirdVotes(ctx, &task{snapshot: l}); err != nil && l.all(view.isPrimary) {
-		list = append(list, emergency.Release.Failed("majority", err))
+		list = append(list, supervisor.Release.Failed("majority", err))
 	}
 	return list, nil
 }

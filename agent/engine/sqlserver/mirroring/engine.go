@@ -9,8 +9,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 const (
@@ -28,9 +28,9 @@ type Engine struct {
 	*sqlserver.Instance
 	memory *sqlserver.Memory[stored]
 
-	promotePlan  *emergency.Plan[*promotion]
-	releasePlan  *emergency.Plan[snapshot]
-	handoverPlan *emergency.Plan[*handover]
+	promotePlan  *supervisor.Plan[*promotion]
+	releasePlan  *supervisor.Plan[snapshot]
+	handoverPlan *supervisor.Plan[*handover]
 	readiness    sqlserver.Readiness
 	unpaired     atomic.Bool // see SetPaired
 

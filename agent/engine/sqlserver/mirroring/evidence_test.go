@@ -7,7 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // parseRow builds a database: "a P SYNCHRONIZED 3" is a synchronized principal after two role switches, "a alone"

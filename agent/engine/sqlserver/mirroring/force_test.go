@@ -9,8 +9,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest/model"
 )
 
 // isolateHost makes a primary's host unreachable without closing connections: its partner sees it connected until

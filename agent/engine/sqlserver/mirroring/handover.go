@@ -7,7 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // HandOver fails over each database in order, without data loss: SQL Server disconnects the clients, sends the
@@ -29,13 +29,13 @@ type handover struct {
 	result   engine.Handover
 }
 
-func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
+func (e *Engine) newHandoverPlan() *supervisor.Plan[*handover] {
 	allMovable := func(_ context.Context, h *handover) error { return checkMovable(h.snapshot) }
-	return emergency.NewPlan(emergency.HandOver,
-		emergency.Required("connect",
+	return supervisor.NewPlan(supervisor.HandOver,
+		supervisor.Required("connect",
 			func(ctx context.Context, _ *handover) error { return e.CheckLogin(ctx, sqlserver.RightMirroring) }, e.awaitSettled),
-		emergency.Required("databases", allMovable, allMovable),
-		emergency.Required("exchange_roles",
+		supervisor.Required("databases", allMovable, allMovable),
+		supervisor.Required("exchange_roles",
 			func(ctx context.Context, _ *handover) error { return e.Client.CheckEndpoint(ctx) }, e.exchangeRoles),
 	)
 }

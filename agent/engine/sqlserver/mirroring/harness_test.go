@@ -17,9 +17,9 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest/model"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
 )
 
 // holdTimeout is how long HoldCommits waits for databases that are about to be synchronized.
@@ -106,9 +106,9 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 }
 
 // newReleasePlan has one step, which needs no login. Its check uses the latest snapshot.
-func (e *Engine) newReleasePlan() *emergency.Plan[snapshot] {
-	return emergency.NewPlan(emergency.Release,
-		emergency.Required("run_alone", checkRunsAlone, func(context.Context, snapshot) error {
+func (e *Engine) newReleasePlan() *supervisor.Plan[snapshot] {
+	return supervisor.NewPlan(supervisor.Release,
+		supervisor.Required("run_alone", checkRunsAlone, func(context.Context, snapshot) error {
 			e.mu.Lock()
 			defer e.mu.Unlock()
 			e.held = ""
@@ -124,7 +124,7 @@ func checkRunsAlone(_ context.Context, l snapshot) error {
 	if len(needQuorum) == 0 {
 		return nil
 	}
-	return emergency.WithCommand(fmt.Errorf("%s would lose quorum: SQL Server's own witness is set and not connected",
+	return supervisor.WithCommand(fmt.Errorf("%s would lose quorum: SQL Server's own witness is set and not connected",
 		joinNames(needQuorum)), "remove that witness", alterStatements(needQuorum, "WITNESS OFF"))
 }
 

@@ -8,8 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // pollTimeout bounds one poll of an instance. Only local polls follow the profile, so that a lost partner delays no
@@ -18,7 +17,7 @@ const pollTimeout = 2 * time.Second
 
 // poll reads the local instance and updates the stored state.
 func (e *Engine) poll(ctx context.Context) (snapshot, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, pollTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, pollTimeout))
 	defer cancel()
 	began := clock.Now()
 	p, err := e.Process.Look(ctx)

@@ -20,9 +20,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/test/ports"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest"
+	"github.com/witnessd/witnessd/test/testenv"
 )
 
 // remote is an instance as a process of its own, with its engine.
@@ -35,7 +34,7 @@ type remote struct {
 // newRemote creates an engine for an instance that does not run yet.
 func newRemote(t *testing.T, name string, databases ...string) *remote {
 	t.Helper()
-	r := &remote{name: name, listen: ports.For(t), endpoint: ports.For(t)}
+	r := &remote{name: name, listen: testenv.AddressFor(t), endpoint: testenv.AddressFor(t)}
 	cfg := sqlserver.Default()
 	cfg.Listen, cfg.User, cfg.PasswordEnv, cfg.Encrypt = r.listen, "sa", "FAKE_PASSWORD", "disable"
 	cfg.Databases, cfg.StateFile = databases, filepath.Join(t.TempDir(), name+".sqlserver")
@@ -297,7 +296,7 @@ func TestPollFollowsTheProfile(t *testing.T) {
 	a, _ := startArmedPair(t, "one")
 	a.instance.Knobs().HangClients(true)
 	time.AfterFunc(2500*time.Millisecond, func() { a.instance.Knobs().HangClients(false) })
-	if _, err := a.engine.Observe(timeouts.WithLease(t.Context(), 12*time.Second)); err != nil {
+	if _, err := a.engine.Observe(engine.WithLease(t.Context(), 12*time.Second)); err != nil {
 		t.Error(err)
 	}
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 const (
@@ -41,17 +41,17 @@ type promotion struct {
 
 // newPromotePlan lists the steps of a promotion. The evidence that force_service needs has no check here: every poll
 // reports it, as State.Promotable.
-func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
-	return emergency.NewPlan(emergency.Promote,
-		emergency.Required("connect",
+func (e *Engine) newPromotePlan() *supervisor.Plan[*promotion] {
+	return supervisor.NewPlan(supervisor.Promote,
+		supervisor.Required("connect",
 			func(ctx context.Context, _ *promotion) error { return e.CheckLogin(ctx, sqlserver.RightMirroring) }, e.connect),
-		emergency.Required("databases",
+		supervisor.Required("databases",
 			func(_ context.Context, p *promotion) error { return checkMirrored(p.snapshot) }, e.awaitDatabases),
-		emergency.Required("hand_back", e.checkPartner, e.handBack),
-		emergency.Required("force_service",
+		supervisor.Required("hand_back", e.checkPartner, e.handBack),
+		supervisor.Required("force_service",
 			func(ctx context.Context, _ *promotion) error { return e.Client.CheckEndpoint(ctx) }, e.forceService),
-		emergency.Required("recover", e.checkRecovery, e.awaitOnline),
-		emergency.Required("state_file", func(context.Context, *promotion) error { return e.CheckStateFile() },
+		supervisor.Required("recover", e.checkRecovery, e.awaitOnline),
+		supervisor.Required("state_file", func(context.Context, *promotion) error { return e.CheckStateFile() },
 			e.recordOpened),
 	)
 }
@@ -165,11 +165,11 @@ func (e *Engine) requestFailover(
 func (e *Engine) checkRecovery(_ context.Context, p *promotion) error {
 	for _, d := range p.snapshot.unit {
 		if d.isInaccessible() {
-			return emergency.WithRemedy(fmt.Errorf("%s is %s", d.Database, d.DatabaseState), "read SQL Server's error log")
+			return supervisor.WithRemedy(fmt.Errorf("%s is %s", d.Database, d.DatabaseState), "read SQL Server's error log")
 		}
 	}
 	if p.redo > e.Config.Target.Recovery {
-		return emergency.WithRemedy(fmt.Errorf("redo would take %v, and target.recovery is %v", p.redo.Round(time.Second),
+		return supervisor.WithRemedy(fmt.Errorf("redo would take %v, and target.recovery is %v", p.redo.Round(time.Second),
 			e.Config.Target.Recovery), "check the mirror's data disk and CPU")
 	}
 	return nil

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest/model"
 )
 
 // crashUnderLoad kills a primary's process after some rows were acknowledged.

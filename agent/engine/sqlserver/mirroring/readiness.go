@@ -7,12 +7,11 @@ import (
 	"net"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/emergency"
-	"github.com/witnessd/witnessd/agent/internal/timeouts"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/engine/supervisor"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 // partnerCheckTimeout bounds the login at the partner, so that an unreachable host does not make a whole round
@@ -80,7 +79,7 @@ func (e *Engine) startWarnings(ctx context.Context) []engine.Warning {
 func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	if behindGate(e.Config) && e.memory.Read().Principal {
 		// The mirror's gate leads back to this instance. Clients only need it to accept connections.
-		conn, err := dial.Context(ctx, "tcp", peer.Address)
+		conn, err := socket.Dial(ctx, "tcp", peer.Address)
 		if err != nil {
 			return err
 		}
@@ -122,14 +121,14 @@ func (e *Engine) checkPartner(ctx context.Context, p *promotion) error {
 	if p.peer.Address == "" {
 		return errors.New("the address of the partner's instance is not known yet")
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, partnerCheckTimeout))
+	ctx, cancel := context.WithTimeout(ctx, engine.ScaleTimeout(ctx, partnerCheckTimeout))
 	defer cancel()
 	if err := e.loginAt(ctx, p.peer); err != nil {
 		cause := err.Error()
 		if refusal := sqlserver.Refusal(err); refusal != "" {
 			cause = refusal
 		}
-		return emergency.WithRemedy(fmt.Errorf("if the instance on %s still runs then, the agent must ask it for the "+
+		return supervisor.WithRemedy(fmt.Errorf("if the instance on %s still runs then, the agent must ask it for the "+
 			"databases, and cannot log in at %s: %s", p.peer.Host, p.peer.Address, cause),
 			"give the agent the same login on both instances, a certificate that it can verify, and a way through the firewall")
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
 // fenceCheckTimeout is how long a fence may spend checking whether the kill is unnecessary.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tsql"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // Problems reports the settings of a configuration's sessions with which a pair is not armed: SQL Server's own witness,

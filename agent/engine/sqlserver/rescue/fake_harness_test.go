@@ -13,7 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest"
 )
 
 func startInstance(t *testing.T, name, role string) *sqlservertest.Instance {

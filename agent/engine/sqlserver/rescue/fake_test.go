@@ -10,8 +10,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest"
+	"github.com/witnessd/witnessd/test/fake/sqlservertest/model"
 )
 
 // These tests run the engine, with Microsoft's driver over real sockets, against fake instances that keep SQL

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/sys/clock"
+	"github.com/witnessd/witnessd/internal/sys/socket"
 )
 
 const (
@@ -207,7 +207,7 @@ func isReachable(ctx context.Context, endpoint string) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	conn, err := dial.Context(ctx, "tcp", address)
+	conn, err := socket.Dial(ctx, "tcp", address)
 	if err != nil {
 		return false
 	}

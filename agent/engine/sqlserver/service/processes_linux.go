@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/process"
 )
 
 // processes are the running processes of an instance.

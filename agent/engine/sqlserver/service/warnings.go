@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // startChecker is a Service that can list what else starts its instance. It returns what it found even if a part of

@@ -14,9 +14,9 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/internal/warning"
-	"github.com/witnessd/witnessd/internal/shell"
+	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/agent/warning"
+	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
 // pacemakerConfig is Pacemaker's copy of the cluster's configuration on each node.
@@ -117,7 +117,7 @@ func ownSettingWarnings(name string, unit map[string]string) []engine.Warning {
 			Text:   fmt.Sprintf("systemd restarts %s (%s), even if the other host has taken over", name, setting),
 			Remedy: "turn that off with a drop-in; the agent restarts the instance when that is safe",
 			Command: fmt.Sprintf(`mkdir -p %s && printf '[Service]\nRestart=no\nRestartForceExitStatus=\n' >%s && `+
-				"systemctl daemon-reload", shell.Quote(dir), shell.Quote(dir+"/zz-witness-agent.conf")),
+				"systemctl daemon-reload", proc.ShellQuote(dir), proc.ShellQuote(dir+"/zz-witness-agent.conf")),
 		}))
 	}
 	if isEnabled(unit) {
@@ -128,7 +128,7 @@ func ownSettingWarnings(name string, unit map[string]string) []engine.Warning {
 		list = append(list, warning.ServiceStartsAtBoot.Fill(engine.Warning{
 			Text:    fmt.Sprintf("systemd starts %s at boot, even if the other host has taken over", name),
 			Remedy:  "disable the unit; the agent starts the instance when that is safe",
-			Command: command + shell.Quote(name),
+			Command: command + proc.ShellQuote(name),
 		}))
 	}
 	return list
@@ -169,14 +169,14 @@ func otherUnitWarning(name string, d dependency, chain []string) engine.Warning 
 	w := warning.ServiceStartedByOther.Fill(engine.Warning{
 		Text:    fmt.Sprintf("%s starts %s (%s), even if the other host has taken over", other, name, d.setting),
 		Remedy:  fmt.Sprintf("remove that dependency from %s, its drop-ins and its .wants directory; After= may stay", other),
-		Command: "systemctl edit --full " + shell.Quote(other),
+		Command: "systemctl edit --full " + proc.ShellQuote(other),
 	})
 	isTarget := func(unit string) bool { return strings.HasSuffix(unit, ".target") }
 	if !isTarget(other) && !slices.Contains(chain, "witness-agent.service") {
 		w.Remedy = fmt.Sprintf("remove that dependency from %s (After= may stay), or turn it off", other)
 		w.Command = "systemctl disable --now"
 		for _, unit := range slices.DeleteFunc(slices.Clone(chain), isTarget) {
-			w.Command += " " + shell.Quote(unit)
+			w.Command += " " + proc.ShellQuote(unit)
 		}
 	}
 	return w
@@ -206,7 +206,7 @@ func pacemakerWarnings(ctx context.Context, path, unit string) ([]engine.Warning
 			Text: fmt.Sprintf("Pacemaker manages SQL Server too (resource %s), and can start or promote a fenced instance", id),
 			Remedy: "remove the resource in a maintenance window, because Pacemaker stops it first " +
 				"(on SUSE: crm configure delete)",
-			Command: "pcs resource delete " + shell.Quote(id),
+			Command: "pcs resource delete " + proc.ShellQuote(id),
 		}))
 	}
 	return list, nil

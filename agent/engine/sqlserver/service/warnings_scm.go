@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/warning"
 )
 
 // scmService is how Windows' service control manager would start one service.

@@ -1,2 +1,0 @@
-// Package fsutil inspects paths, free space and mount points.
-package fsutil

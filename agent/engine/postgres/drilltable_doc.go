@@ -1,0 +1,3 @@
+package postgres
+
+// This file is the client that writes and reads the table of a failover drill.

@@ -1,2 +1,0 @@
-// Package drilltable is the client that writes and reads the table of a failover drill.
-package drilltable

@@ -1,6 +1,0 @@
-//go:build !faultinject
-
-package emergency
-
-// withFaults does nothing in a release: see faults.go.
-func withFaults[T any](_ Path, s Step[T]) Step[T] { return s }

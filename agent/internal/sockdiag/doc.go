@@ -1,2 +1,0 @@
-// Package sockdiag lists and destroys TCP sockets through Linux's sock_diag(7).
-package sockdiag

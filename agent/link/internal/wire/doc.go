@@ -1,3 +1,0 @@
-// Package wire holds what witness sessions and partner links share: gRPC connections, backoff, error
-// classification, message limits and conversions.
-package wire

@@ -1,6 +1,0 @@
-package admission
-
-import "net"
-
-// hasDisconnected cannot detect a disconnect on Windows.
-func hasDisconnected(net.Conn) bool { return false }

@@ -1,6 +1,0 @@
-// Package priority keeps the agent's CPU priority above that of everything it starts. Where no cgroup separates them,
-// each session of a database competes with the agent by itself: against 600, nice -10 is worth 1.5 % of a core, which
-// loses leases, and nice -20 is worth 13 %.
-//
-// Everything here is best effort, and has an effect only on Linux.
-package priority

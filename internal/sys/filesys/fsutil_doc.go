@@ -1,0 +1,3 @@
+package filesys
+
+// This file inspects paths, free space and mount points.

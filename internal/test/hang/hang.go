@@ -1,2 +1,0 @@
-// Package hang makes reads of a file wait, as they do on a hung disk.
-package hang

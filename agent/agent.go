@@ -130,7 +130,8 @@ func New(c config.Config, opts Options) (*Agent, error) {
 	}
 	a.metrics = httpapi.NewMetrics(a.reg)
 	var err error
-	if a.cert, err = certificate.Open(c, opts.Identity, a.log); err != nil {
+	a.cert, err = certificate.Open(c, opts.Identity, a.log)
+	if err != nil {
 		return nil, err
 	}
 	a.reg.MustRegister(a.cert.Gauges()...)
@@ -139,10 +140,12 @@ func New(c config.Config, opts Options) (*Agent, error) {
 			return nil, fmt.Errorf("create directory %s: %w", dir, err)
 		}
 	}
-	if a.id, err = a.store.AgentID(); err != nil {
+	a.id, err = a.store.AgentID()
+	if err != nil {
 		return nil, err
 	}
-	if a.incarnation, err = a.store.Incarnation(); err != nil {
+	a.incarnation, err = a.store.Incarnation()
+	if err != nil {
 		return nil, err
 	}
 	if err := state.CheckBoot(); err != nil {
@@ -304,7 +307,8 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 		OnNudge:     func() { a.post(nudge{}) },
 		OnState:     func(s link.SessionState) { a.post(sessionState{s}) },
 	})
-	a.cert.Nodes, a.cert.Dial = a.witness.Endpoints, a.opts.Dial
+	a.cert.Nodes = a.witness.Endpoints
+	a.cert.Dial = a.opts.Dial
 	var compared []*upkeep.Instance
 	var clients []vip.ClientTracker
 	for _, i := range a.instances {

@@ -147,7 +147,8 @@ func (a *Agent) breakGlass(ctx context.Context, e breakGlassEvent) error {
 		e.reply <- BreakGlassStatus{Refusal: "name one of this host's instances: " + strings.Join(names, ", ")}
 		return nil
 	}
-	hosts, refusal := i.state.OverrideHosts(), i.state.OverrideRefusal(a.clock())
+	hosts := i.state.OverrideHosts()
+	refusal := i.state.OverrideRefusal(a.clock())
 	if refusal == "" && e.PartnerOff != "" {
 		refusal = checkConfirmation(e.PartnerOff, hosts)
 	}
@@ -156,7 +157,8 @@ func (a *Agent) breakGlass(ctx context.Context, e breakGlassEvent) error {
 			return err
 		}
 	}
-	st, host := i.state.Status(a.clock()), a.reportInstanceStatus(i, a.clock())
+	st := i.state.Status(a.clock())
+	host := a.reportInstanceStatus(i, a.clock())
 	healthy := host.Responsive && st.Engine.Stalled == 0 && i.health.LastError() == ""
 	e.reply <- BreakGlassStatus{
 		Instance: i.name, Pair: st.Name, Partner: hosts[0], Spares: strings.Join(hosts[1:], ","),

@@ -13,7 +13,8 @@ func (a *Agent) markCopy(ctx context.Context) {
 	if a.isCopy {
 		return
 	}
-	a.isCopy, a.heartbeat.sendNow = true, true
+	a.isCopy = true
+	a.heartbeat.sendNow = true
 	a.log.ErrorContext(ctx, "this machine is a copy of the host", "detail", lease.DuplicateMessage)
 	if err := a.store.MarkCopyOf(a.config.Host); err != nil {
 		a.log.ErrorContext(ctx, "power this machine off: after a restart it may be mistaken for the original host",

@@ -35,7 +35,8 @@ func (w *epochWriter) save(file lease.File) error {
 // finish waits for the write in the background, if there is one, and returns it.
 func (w *epochWriter) finish() *epochWrite {
 	last := w.ahead
-	if w.ahead = nil; last != nil {
+	w.ahead = nil
+	if last != nil {
 		<-last.done
 	}
 	return last

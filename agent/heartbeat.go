@@ -83,7 +83,8 @@ func (b *heartbeatState) followInterval(answer link.Answer) {
 	if answer.ReportInterval == 0 && answer.Slower > 0 {
 		// With a large fleet, an older witness asks for few reports, but considers a host unreachable after one
 		// lease.
-		b.reportInterval, b.keepReporting = timing.MaxReportInterval, true
+		b.reportInterval = timing.MaxReportInterval
+		b.keepReporting = true
 	}
 }
 
@@ -102,8 +103,10 @@ func (a *Agent) reportCadence(now lease.Instant) (c timing.Cadence) {
 // sendDue sends the heartbeats that are scheduled or were requested by a decision.
 func (a *Agent) sendDue(now lease.Instant) {
 	b := &a.heartbeat
-	every, cadence := a.heartbeatInterval(), a.reportCadence(now)
-	witness, partners := b.schedule.Next(cadence), b.linked.Add(every)
+	every := a.heartbeatInterval()
+	cadence := a.reportCadence(now)
+	witness := b.schedule.Next(cadence)
+	partners := b.linked.Add(every)
 	// When one heartbeat is due, also send the other if it is nearly due, so that the schedules converge.
 	soon := now
 	if min(witness, partners) <= now {
@@ -112,13 +115,14 @@ func (a *Agent) sendDue(now lease.Instant) {
 	if partners <= soon && b.schedule.Relaxed() && !slices.EqualFunc(b.reported, a.buildReports(now), sameState) {
 		b.sendNow = true
 	}
-	if witness <= soon || b.sendNow && now.Sub(b.last) >= minSendInterval {
+	if witness <= soon || (b.sendNow && now.Sub(b.last) >= minSendInterval) {
 		a.sendWitness(now, cadence)
 	}
 	if partners > soon && !b.sendPartners {
 		return
 	}
-	b.sendPartners, b.linked = false, now
+	b.sendPartners = false
+	b.linked = now
 	a.sendPartners(now)
 	for _, i := range a.instances {
 		i.health.NoteHeartbeat(every, i.state.File.Timing.MirrorTimeout)
@@ -159,7 +163,8 @@ func (a *Agent) sendWitness(now lease.Instant, cadence timing.Cadence) {
 		b.sent = map[uint64]lease.Instant{}
 	}
 	announce, overdue := b.schedule.Send(now, cadence, rand.Float64())
-	b.sendNow, b.last = false, now
+	b.sendNow = false
+	b.last = now
 	b.sequence++
 	// R1: read the clock before building any part of the message.
 	b.sent[b.sequence] = now

@@ -34,7 +34,8 @@ func (a *Agent) reportHostStatus() agentfile.StatusReport {
 
 func (a *Agent) reportInstanceStatus(i *instance, now lease.Instant) agentfile.StatusInstance {
 	published := a.buildStatus(i, now)
-	st, e := published.Status, published.Status.Engine
+	st := published.Status
+	e := published.Status.Engine
 	// An instance in no pair has no lease, so an answer stays recent for as long as an observation does.
 	longest := cmp.Or(i.state.File.Longest, maxObservationAge)
 	isRecent := func(sent lease.Instant) bool {
@@ -49,9 +50,9 @@ func (a *Agent) reportInstanceStatus(i *instance, now lease.Instant) agentfile.S
 		if protocol.IsSavedDataWarning(w.Code) {
 			continue // the host is healthy
 		}
-		if w.NotReady || w.Severity == lease.SeverityCritical && !slices.Contains(i.health.Risks(), w) {
+		if w.NotReady || (w.Severity == lease.SeverityCritical && !slices.Contains(i.health.Risks(), w)) {
 			s.Blocker = cmp.Or(s.Blocker, w.Text)
-		} else if w.BlocksRestart || s.Warning == "" && w.Severity != lease.SeverityNotice {
+		} else if w.BlocksRestart || (s.Warning == "" && w.Severity != lease.SeverityNotice) {
 			s.Warning = w.Text
 		}
 	}
@@ -59,10 +60,14 @@ func (a *Agent) reportInstanceStatus(i *instance, now lease.Instant) agentfile.S
 		return s
 	}
 	report := i.state.Report(now)
-	s.Role, s.Partner, s.Replicating = agentfile.StatusMirror, report.Primary, st.Following && e.Running
+	s.Role = agentfile.StatusMirror
+	s.Partner = report.Primary
+	s.Replicating = st.Following && e.Running
 	switch {
 	case report.Primary == a.config.Host:
-		s.Role, s.Partner, s.Replicating = agentfile.StatusPrimary, st.Peer.Host, e.MirrorAttached
+		s.Role = agentfile.StatusPrimary
+		s.Partner = st.Peer.Host
+		s.Replicating = e.MirrorAttached
 	case st.Replica:
 		s.Role = agentfile.StatusReplica
 	case !report.Engine.Promotable:
@@ -71,12 +76,14 @@ func (a *Agent) reportInstanceStatus(i *instance, now lease.Instant) agentfile.S
 	if s.WitnessReachable && !isRecent(i.answered) {
 		s.Blocker = "there is no automatic failover: the witness responds, but does not confirm this pair, as after a restore"
 	}
-	s.PartnerReachable, s.Armed, s.HandingOver = report.HearsPartner, st.Right == lease.RightLeased, st.HandingOver
+	s.PartnerReachable = report.HearsPartner
+	s.Armed = st.Right == lease.RightLeased
+	s.HandingOver = st.HandingOver
 	s.MayWrite, s.Starting = st.ServesFor != 0, i.isStarting()
-	s.CommitsWait = st.Serving && (st.CommitsWait || e.Commits == lease.CommitsHeld && !e.MirrorAttached)
+	s.CommitsWait = st.Serving && (st.CommitsWait || (e.Commits == lease.CommitsHeld && !e.MirrorAttached))
 	s.Writable = published.IsServing(now) && report.Serving && !s.CommitsWait
 	s.Responsive = s.Responsive && report.HungFor < health.CheckTimeout
-	s.BreakGlassActive = st.Primary && report.Override || i.state.OverridePending()
+	s.BreakGlassActive = (st.Primary && report.Override) || i.state.OverridePending()
 	s.BreakGlassAllowed, s.HostsOff = i.state.OverrideRefusal(now) == "", i.state.OverrideHosts()
 	return s
 }

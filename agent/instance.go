@@ -154,8 +154,10 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file lease.File) 
 
 // restoreInstance continues with the state that the previous agent process left.
 func (a *Agent) restoreInstance(ctx context.Context, i *instance, file lease.File) {
-	mark, now := i.mark.Load(), a.clock()
-	i.state, i.marked = lease.New(a.config.Host, file, true, mark, now), mark
+	mark := i.mark.Load()
+	now := a.clock()
+	i.state = lease.New(a.config.Host, file, true, mark, now)
+	i.marked = mark
 	i.state.Incarnation = a.incarnation
 	if i.mark.WasStopped() {
 		i.state = i.state.Stopped()

@@ -37,7 +37,8 @@ func (i *instance) writeMark(ctx context.Context, r lease.Renew) error {
 	err := i.mark.Write(r)
 	i.fences.SetMarkError(err)
 	if err == nil {
-		i.marked, i.unmarked = lease.Mark(r), false
+		i.marked = lease.Mark(r)
+		i.unmarked = false
 		return nil
 	}
 	switch failed := i.mark.Clear(); {

@@ -161,7 +161,8 @@ func (a *Agent) loop(ctx context.Context) error {
 			return nil
 		}
 		a.watchdog.Turn(ctx, time.Duration(now), func() string { return a.buildStatusLine(now) })
-		ended, sleep := a.clock(), a.sleepTime(now)
+		ended := a.clock()
+		sleep := a.sleepTime(now)
 		a.stalls.Add(ended, ended.Sub(began))
 		due = ended.Add(sleep)
 		timer.Reset(sleep)

@@ -61,7 +61,8 @@ func (a *Agent) buildReport(i *instance, now lease.Instant) link.PairReport {
 			r.Lag = i.health.MeasureLag(&s.File, &r.Engine, i.routes.Partner().ServedAt, now)
 		}
 	} else {
-		r.Engine, r.Duplicate = *i.health.LastSeen(), a.isCopy
+		r.Engine = *i.health.LastSeen()
+		r.Duplicate = a.isCopy
 	}
 	r.Engine = i.health.WithWarnings(r.Engine)
 	r.Engine.Step = cmp.Or(i.health.Step(), r.Engine.Step)
@@ -81,7 +82,10 @@ func sameState(a, b link.PairReport) bool {
 	if !a.SameState(&b.Report) || a.Pair != b.Pair || len(b.Hooks) > 0 || summarizeReplica(&a) != summarizeReplica(&b) {
 		return false
 	}
-	a.Report, b.Report, a.Lag, a.Delays = lease.Report{}, lease.Report{}, b.Lag, b.Delays
+	a.Report = lease.Report{}
+	b.Report = lease.Report{}
+	a.Lag = b.Lag
+	a.Delays = b.Delays
 	a.GateSessions = b.GateSessions // the next scheduled report is soon enough
 	return reflect.DeepEqual(a, b)  // also covers fields that are added later
 }

@@ -45,7 +45,8 @@ func (a *Agent) buildStatus(i *instance, now lease.Instant) httpapi.InstanceStat
 	st.Lease = i.state.File.Timing.Lease
 	st.ReplayedUntil = i.health.ReplayedUntil(&i.state.File, &st.Status.Engine, st.Status.Following)
 	if self, listed := i.state.File.Hosts.Find(i.state.Self); listed {
-		st.HasReplicas, st.Delay = true, self.Delay
+		st.HasReplicas = true
+		st.Delay = self.Delay
 	}
 	return st
 }

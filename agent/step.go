@@ -58,8 +58,10 @@ func (a *Agent) step(ctx context.Context, i *instance, ev lease.Event) error {
 // stepOnce runs one step and reports whether it produced actions.
 func (a *Agent) stepOnce(ctx context.Context, i *instance, ev lease.Event) (did bool, err error) {
 	var actions []lease.Action
-	peer, hosts := i.state.File.Peer, i.state.File.Hosts
-	stopped, answered := i.state.LeftStopped(), i.state.WitnessAnswered()
+	peer := i.state.File.Peer
+	hosts := i.state.File.Hosts
+	stopped := i.state.LeftStopped()
+	answered := i.state.WitnessAnswered()
 	i.state, actions = lease.Step(i.state, ev, a.clock())
 	if is := i.state.LeftStopped(); is != stopped {
 		if err := i.mark.NoteStopped(is); err != nil {
@@ -142,7 +144,8 @@ func (a *Agent) propagateState(ctx context.Context, now lease.Instant) {
 	}
 	a.fences.UpdateGuard(a.allFences, now)
 	for _, i := range a.instances {
-		s, st := &i.state, lease.Status{}
+		s := &i.state
+		st := lease.Status{}
 		i.fences.RetryRules(ctx, s, now)
 		if i.managed {
 			st = s.Status(now)
@@ -172,7 +175,8 @@ func (a *Agent) allFences(yield func(*fencing.Instance, *lease.State) bool) {
 
 // collectHealthInput collects what the other parts contribute to an instance's warnings and risks.
 func (a *Agent) collectHealthInput(i *instance, st lease.Status, now lease.Instant) health.UpdateInput {
-	s, partner := &i.state, i.routes.Partner()
+	s := &i.state
+	partner := i.routes.Partner()
 	in := health.UpdateInput{
 		PartnerServes: partner.Serving && now.Sub(partner.At) <= s.File.Timing.Lease, Fence: i.fences.Warnings(s),
 	}

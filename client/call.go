@@ -124,7 +124,8 @@ func (c *Client) run(ctx context.Context, k *call) error {
 			if done {
 				return err
 			}
-			if sent++; sent%len(endpoints) != 0 {
+			sent++
+			if sent%len(endpoints) != 0 {
 				delay = 0
 			}
 		} else if u.isPermanent(len(endpoints)) {
@@ -132,7 +133,7 @@ func (c *Client) run(ctx context.Context, k *call) error {
 		}
 		c.setLastError(u)
 		if clock.Sleep(ctx, delay) != nil || ctx.Err() != nil ||
-			u.NoLeader && !u.OutcomeUnknown && deadline.Sub(clock.Now()) < leaderWaitTimeout {
+			(u.NoLeader && !u.OutcomeUnknown && deadline.Sub(clock.Now()) < leaderWaitTimeout) {
 			return k.finalError(ctx, endpoints)
 		}
 	}
@@ -140,7 +141,8 @@ func (c *Client) run(ctx context.Context, k *call) error {
 
 // tryNode sends the request to one node, and reports whether the call has its result.
 func (c *Client) tryNode(ctx context.Context, k *call, conn *connection, hasOtherNodes bool) (done bool, err error) {
-	u, endpoint := &k.unavailable, conn.node.endpoint
+	u := &k.unavailable
+	endpoint := conn.node.endpoint
 	resendable := k.readOnly || k.idempotent
 	attemptCtx := ctx
 	if deadline, _ := ctx.Deadline(); resendable && hasOtherNodes {
@@ -164,7 +166,7 @@ func (c *Client) tryNode(ctx context.Context, k *call, conn *connection, hasOthe
 		}
 	case notProcessed:
 		remedy := noMemberRemedy(err)
-		u.NoLeader = u.NoLeader || isNoLeader(err) && remedy == ""
+		u.NoLeader = u.NoLeader || (isNoLeader(err) && remedy == "")
 		u.recordAttempt(Attempt{Endpoint: endpoint, Detail: detail, Remedy: remedy})
 		c.moveToBack(conn.node)
 		if u.isPermanent(len(c.Endpoints())) {

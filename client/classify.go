@@ -99,7 +99,8 @@ func newRefusal(err error, endpoint string) *RefusalError {
 	st := status.Convert(err)
 	refusal := &RefusalError{Endpoint: endpoint, Reason: st.Code().String(), Detail: statusDetail(st), status: st}
 	if info := errorInfo(st); info != nil {
-		refusal.Reason, refusal.Metadata = info.GetReason(), info.GetMetadata()
+		refusal.Reason = info.GetReason()
+		refusal.Metadata = info.GetMetadata()
 		refusal.Remedy = refusal.Metadata[remedyKey]
 	}
 	return refusal

@@ -79,7 +79,8 @@ func New(config Config) (*Client, error) {
 	}
 	if config.Credentials == nil {
 		var err error
-		if config.Credentials, err = LoadCredentials(config.CertDir); err != nil {
+		config.Credentials, err = LoadCredentials(config.CertDir)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -130,7 +131,8 @@ func (c *Client) LastError() error {
 func (c *Client) Close() error {
 	c.mu.Lock()
 	conns := c.conns
-	c.conns, c.closed = nil, true
+	c.conns = nil
+	c.closed = true
 	c.mu.Unlock()
 	c.names.Close()
 	var errs []error

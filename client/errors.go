@@ -170,7 +170,8 @@ func (e *UnavailableError) recordAttempt(a Attempt) {
 func (e *UnavailableError) recordDialError(endpoint string, err error) {
 	a := Attempt{Endpoint: endpoint, Detail: err.Error()}
 	if handshake, ok := errors.AsType[*handshakeError](err); ok {
-		a.Detail, a.Remedy = handshake.detail, handshake.remedy
+		a.Detail = handshake.detail
+		a.Remedy = handshake.remedy
 	}
 	e.recordAttempt(a)
 }

@@ -50,7 +50,8 @@ func Watch[M any](ctx context.Context, c *Client, options WatchOptions, stream S
 		if c.isClosed() {
 			return ErrClosed
 		}
-		dialCtx, cancel := ctx, context.CancelFunc(func() {})
+		dialCtx := ctx
+		cancel := context.CancelFunc(func() {})
 		if options.UnavailableTimeout > 0 {
 			dialCtx, cancel = context.WithDeadline(ctx, w.lastProgress.Add(options.UnavailableTimeout))
 		}
@@ -63,7 +64,8 @@ func Watch[M any](ctx context.Context, c *Client, options WatchOptions, stream S
 			if done {
 				return err
 			}
-			if opened++; opened%endpoints != 0 {
+			opened++
+			if opened%endpoints != 0 {
 				delay = 0
 			}
 		} else if w.unavailable.isPermanent(endpoints) {
@@ -90,7 +92,9 @@ type watcher[M any] struct {
 
 // tryNode receives the stream from one node, and reports whether the watch has its result.
 func (w *watcher[M]) tryNode(ctx context.Context, conn *connection) (done bool, err error) {
-	c, u, endpoint := w.client, &w.unavailable, conn.node.endpoint
+	c := w.client
+	u := &w.unavailable
+	endpoint := conn.node.endpoint
 	done, err = w.receiveMessages(ctx, conn)
 	switch kind, detail := classifyError(err); {
 	case done:
@@ -145,7 +149,8 @@ func (w *watcher[M]) receiveMessages(ctx context.Context, conn *connection) (don
 		if w.Finite { // part of a download is no progress, because the next node starts again
 			w.lastProgress = w.lastProgress.Add(clock.Since(received))
 		} else {
-			w.lastProgress, w.unavailable = clock.Now(), UnavailableError{}
+			w.lastProgress = clock.Now()
+			w.unavailable = UnavailableError{}
 		}
 	}
 	if errors.Is(context.Cause(ctx), errIdle) {

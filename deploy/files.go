@@ -51,14 +51,16 @@ func Fill(text string, values map[string]string) (string, error) {
 }
 
 func fillKey(lines []string, path, value string) ([]string, error) {
-	from, to := 0, len(lines)
+	from := 0
+	to := len(lines)
 	for rest := path; ; {
 		key, below, section := strings.Cut(rest, ".")
 		at := findKey(lines, from, to, key)
 		if at < 0 {
 			return nil, fmt.Errorf("the annotated configuration has no %s", path)
 		}
-		from, to = at+1, endOfKey(lines, at, to)
+		from = at + 1
+		to = endOfKey(lines, at, to)
 		if section {
 			rest = below
 			continue

@@ -132,7 +132,8 @@ func Restore(r Restoration) (result any, err error) {
 		return nil, err
 	}
 	state := snapshot{}
-	if state.applied, err = restoreMachine(r.Machine, bytes.NewReader(content)); err != nil {
+	state.applied, err = restoreMachine(r.Machine, bytes.NewReader(content))
+	if err != nil {
 		return nil, err
 	}
 	// The new group continues above the old index and term, which clients may have seen.
@@ -146,7 +147,8 @@ func Restore(r Restoration) (result any, err error) {
 		result = r.Machine.Apply(meta.Index, meta.Term, entry)
 		state.applied = meta.Index
 	}
-	if state.write, err = r.Machine.Snapshot(); err != nil {
+	state.write, err = r.Machine.Snapshot()
+	if err != nil {
 		return nil, fmt.Errorf("snapshot the restored state: %w", err)
 	}
 	if err := r.writeGroup(meta, state); err != nil {

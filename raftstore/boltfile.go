@@ -170,7 +170,7 @@ func (b *boltFile) checkTree(bucket string, id uint64, low, high []byte) error {
 		return err
 	}
 	nonroot := low != nil || high != nil
-	if flags != branchPage && flags != leafPage || count == 0 && (nonroot || flags == branchPage) {
+	if (flags != branchPage && flags != leafPage) || (count == 0 && (nonroot || flags == branchPage)) {
 		return fmt.Errorf("page %d is neither branch nor leaf", id)
 	}
 	elements, err := splitPage(page, flags == leafPage, count, low, high)
@@ -243,7 +243,9 @@ func splitPage(page []byte, leaf bool, count int, low, high []byte) ([]element, 
 		raw := page[begin : begin+elementSize]
 		number := func(at int) uint64 { return uint64(order.Uint32(raw[at:])) }
 		e := &elements[i]
-		position, keySize, valueSize := number(0), number(4), uint64(0)
+		position := number(0)
+		keySize := number(4)
+		valueSize := uint64(0)
 		if leaf {
 			e.bucket = number(0)&bucketInLeaf != 0
 			position, keySize, valueSize = number(4), number(8), number(12)
@@ -253,10 +255,11 @@ func splitPage(page []byte, leaf bool, count int, low, high []byte) ([]element, 
 		if begin+position != at || at+keySize+valueSize > uint64(len(page)) || keySize == 0 {
 			return nil, fmt.Errorf("element %d of %d has a wrong offset", i, count)
 		}
-		e.key, e.value = page[at:at+keySize], page[at+keySize:at+keySize+valueSize]
+		e.key = page[at : at+keySize]
+		e.value = page[at+keySize : at+keySize+valueSize]
 		at += keySize + valueSize
-		if i > 0 && bytes.Compare(elements[i-1].key, e.key) >= 0 ||
-			low != nil && bytes.Compare(e.key, low) < 0 || high != nil && bytes.Compare(e.key, high) >= 0 {
+		if (i > 0 && bytes.Compare(elements[i-1].key, e.key) >= 0) ||
+			(low != nil && bytes.Compare(e.key, low) < 0) || (high != nil && bytes.Compare(e.key, high) >= 0) {
 			return nil, fmt.Errorf("the key of element %d of %d is out of order", i, count)
 		}
 	}
@@ -273,10 +276,12 @@ func (b *boltFile) checkFree() error {
 	if err != nil {
 		return err
 	}
-	list, order := page[pageHeaderSize:], binary.NativeEndian
+	list := page[pageHeaderSize:]
+	order := binary.NativeEndian
 	n := uint64(count)
 	if count == 0xFFFF {
-		n, list = order.Uint64(list), list[8:]
+		n = order.Uint64(list)
+		list = list[8:]
 	}
 	if flags != freePage || n > uint64(len(list))/8 {
 		return fmt.Errorf("page %d is not the list of free pages", b.free)

@@ -66,7 +66,7 @@ func (l checkedLog) GetLog(index uint64, e *raft.Log) error {
 		return fmt.Errorf("entry %d is %w: its stored index is %d", index, ErrDamaged, e.Index)
 	}
 	content, sum, found := splitChecksum(e.Extensions)
-	if found && sum != entrySum(e, content) || !found && len(e.Extensions) > 0 {
+	if (found && sum != entrySum(e, content)) || (!found && len(e.Extensions) > 0) {
 		return fmt.Errorf("entry %d is %w: its checksum is wrong", index, ErrDamaged)
 	}
 	e.Extensions = content

@@ -20,7 +20,7 @@ func (p position) excludes(q position) bool {
 	if p.Index == 0 || q.Index == 0 {
 		return false
 	}
-	return p.Index <= q.Index && p.Term > q.Term || p.Index >= q.Index && p.Term < q.Term
+	return (p.Index <= q.Index && p.Term > q.Term) || (p.Index >= q.Index && p.Term < q.Term)
 }
 
 // commitRecord is what a node knows to be committed. Raft forgets that at a restart, so the record is kept in a file:

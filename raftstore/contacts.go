@@ -31,7 +31,9 @@ func (c *contacts) recordResult(peer raft.ServerID, sentAt time.Time, failure er
 	before := c.peers[peer]
 	after := contact{answeredAt: before.answeredAt, sentAt: before.sentAt, lost: true}
 	if failure == nil {
-		after.answeredAt, after.sentAt, after.lost = clock.Now(), sentAt, false
+		after.answeredAt = clock.Now()
+		after.sentAt = sentAt
+		after.lost = false
 	}
 	c.peers[peer] = after
 	c.mu.Unlock()

@@ -157,7 +157,9 @@ func (g *commitGuard) keepCopy(last position, leader leaderLog) error {
 func (g *commitGuard) markDiverged(term uint64) error {
 	_, err := g.identity.update(func(id *identity) bool {
 		id.KeptVote = id.KeptVote || id.mayVote()
-		id.Diverged, id.AdmittedTerm, id.OlderLog = true, term, false
+		id.Diverged = true
+		id.AdmittedTerm = term
+		id.OlderLog = false
 		return true
 	})
 	if err != nil {
@@ -168,7 +170,8 @@ func (g *commitGuard) markDiverged(term uint64) error {
 
 // handleLeaderRequest passes entries or a snapshot to raft, unless they contradict this node's state.
 func (t *transport) handleLeaderRequest(rpc raft.RPC) raft.RPCResponse {
-	r, leader := t.raft.Load(), leaderLogOf(rpc.Command)
+	r := t.raft.Load()
+	leader := leaderLogOf(rpc.Command)
 	if err := t.commits.checkLeader(r, leader); err != nil {
 		drainRequest(rpc)
 		return raft.RPCResponse{Error: fmt.Errorf("node %s refuses: %w", t.id, err)}

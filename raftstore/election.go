@@ -80,10 +80,12 @@ func (t *transport) updateElectionTimeout() {
 	t.mu.Lock() // a caller that saw an older identity must not be the last to set the timeouts
 	defer t.mu.Unlock()
 	c := r.ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = t.timing.Heartbeat, max(t.timing.Election, t.backoff.next)
+	c.HeartbeatTimeout = t.timing.Heartbeat
+	c.ElectionTimeout = max(t.timing.Election, t.backoff.next)
 	switch {
 	case t.identity.get().catchingUp():
-		c.HeartbeatTimeout, c.ElectionTimeout = noElectionTimeout, noElectionTimeout
+		c.HeartbeatTimeout = noElectionTimeout
+		c.ElectionTimeout = noElectionTimeout
 	case t.backoff.current > t.timing.Election:
 		c.HeartbeatTimeout = t.backoff.current // or a voter with a fast disk would depose the winner
 	}
@@ -152,5 +154,7 @@ func (t *transport) checkLeaderContact(r *raft.Raft) {
 	raised := usual
 	raised.HeartbeatTimeout++
 	raised.ElectionTimeout++
-	_, _ = r.ReloadConfig(raised), r.ReloadConfig(usual) // both are valid
+	// Both are valid.
+	_ = r.ReloadConfig(raised)
+	_ = r.ReloadConfig(usual)
 }

@@ -42,7 +42,7 @@ func checkFormat(dir string, insecure bool) error {
 	number, kind, _ := strings.Cut(rest, " ")
 	n, err := strconv.Atoi(number)
 	switch {
-	case name != formatName || err != nil || n < 1 || n <= formatNumber && kind != "" && kind != formatInsecure:
+	case name != formatName || err != nil || n < 1 || (n <= formatNumber && kind != "" && kind != formatInsecure):
 		return fmt.Errorf("%s: %.40q is not a format of this program; is this its directory?",
 			filepath.Join(dir, formatFile), text)
 	case n > formatNumber:

@@ -91,7 +91,8 @@ func FoundAlone(dir string, self Server, insecure bool, logger *slog.Logger) (er
 func (s *Store) runFounding(ctx context.Context, first []Server) {
 	// Members that were added later are not on the list. If they exist, they call this node within this delay.
 	delay := 2 * s.timing.Election
-	began, logged := clock.Now(), ""
+	began := clock.Now()
+	logged := ""
 	for ; s.identity.get().Empty; delay = s.timing.Commit {
 		if clock.Sleep(ctx, delay) != nil {
 			return
@@ -128,7 +129,9 @@ func (s *Store) bootstrap(founders map[string]string, first []Server) error {
 	if !id.Empty {
 		return nil // a leader has admitted this node meanwhile
 	}
-	id.Group, id.Founders, id.Empty = groupID(founders), founders, false
+	id.Group = groupID(founders)
+	id.Founders = founders
+	id.Empty = false
 	// Keep refusing requests until raft has the entry, because raft cannot bootstrap after accepting a request.
 	if err := writeIdentity(s.identity.storage, id); err != nil {
 		return err
@@ -182,7 +185,8 @@ func (s *Store) migrateIdentity(ctx context.Context, reports map[string]report) 
 		if id.Group != "" {
 			return false
 		}
-		id.Group, id.Founders = groupID(founders), founders
+		id.Group = groupID(founders)
+		id.Founders = founders
 		return true
 	})
 	if changed && err == nil {

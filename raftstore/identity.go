@@ -50,7 +50,7 @@ func (id identity) mayVote() bool { return !id.Empty && !id.catchingUp() }
 // discarded its log may, if the candidate has an entry of the leader that caused it, and so all that precede it.
 // Otherwise that leader could lose its quorum for good while the node restarts.
 func (id identity) mayVoteFor(lastTerm uint64) bool {
-	return id.mayVote() || id.KeptVote && lastTerm >= id.AdmittedTerm
+	return id.mayVote() || (id.KeptVote && lastTerm >= id.AdmittedTerm)
 }
 
 // groupID is a function of the members' directories, so that nodes that compute it independently agree.

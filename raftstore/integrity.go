@@ -60,7 +60,9 @@ func checkLog(entries raft.LogStore, promises raft.StableStore, reaches uint64) 
 		var entry raft.Log
 		switch err := entries.GetLog(index, &entry); {
 		case errors.Is(err, raft.ErrLogNotFound) && index <= reaches:
-			index, before = reaches, 0 // entries before the gap may be from an old leader, with any term
+			// Entries before the gap may be from an old leader, with any term.
+			index = reaches
+			before = 0
 		case errors.Is(err, raft.ErrLogNotFound):
 			return 0, 0, fmt.Errorf("entry %d is missing", index)
 		case err != nil:

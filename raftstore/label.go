@@ -150,7 +150,7 @@ func (t *transport) receiveRequest(rpc raft.RPC, deliver func(raft.RPC)) {
 	}
 	id := t.identity.get()
 	request, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if ok && !isHeartbeat(request) && (id.catchingUp() || id.Group == "" && r.group != "") {
+	if ok && !isHeartbeat(request) && (id.catchingUp() || (id.Group == "" && r.group != "")) {
 		t.appendAndJoin(rpc, request, r.group)
 		return
 	}
@@ -188,7 +188,10 @@ func (t *transport) acceptRequest(rpc raft.RPC, r incoming) error {
 		if !id.Empty {
 			return false
 		}
-		id.Group, id.AdmittedTerm, id.Empty, id.Emptied = r.group, r.term, false, false
+		id.Group = r.group
+		id.AdmittedTerm = r.term
+		id.Empty = false
+		id.Emptied = false
 		return true
 	})
 	t.updateElectionTimeout()
@@ -203,12 +206,15 @@ func (t *transport) appendAndJoin(rpc raft.RPC, request *raft.AppendEntriesReque
 	answer := t.askRaft(rpc)
 	if response, ok := answer.Response.(*raft.AppendEntriesResponse); ok && answer.Error == nil && response.Success {
 		_, answer.Error = t.identity.update(func(id *identity) bool {
-			adopt, done := id.Group == "" && group != "", id.catchingUp() && completesLog(request)
+			adopt := id.Group == "" && group != ""
+			done := id.catchingUp() && completesLog(request)
 			if adopt {
 				id.Group = group
 			}
 			if done {
-				id.AdmittedTerm, id.KeptVote, id.OlderLog = 0, false, false
+				id.AdmittedTerm = 0
+				id.KeptVote = false
+				id.OlderLog = false
 				t.peers.log.Info("this node has caught up and may vote")
 			}
 			return adopt || done
@@ -221,9 +227,11 @@ func (t *transport) appendAndJoin(rpc raft.RPC, request *raft.AppendEntriesReque
 // completesLog reports whether a node that has accepted the request holds every committed entry. A new leader's commit
 // index may be too low, so the node must also have an entry of that leader's term.
 func completesLog(r *raft.AppendEntriesRequest) bool {
-	index, term := r.PrevLogEntry, r.PrevLogTerm
+	index := r.PrevLogEntry
+	term := r.PrevLogTerm
 	if n := len(r.Entries); n > 0 {
-		index, term = r.Entries[n-1].Index, r.Entries[n-1].Term
+		index = r.Entries[n-1].Index
+		term = r.Entries[n-1].Term
 	}
 	return index >= r.LeaderCommitIndex && term == r.Term
 }

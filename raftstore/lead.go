@@ -111,7 +111,8 @@ func (s *Store) nextLeadership(ctx context.Context, last *leadership) (*leadersh
 	for {
 		changed := s.leaderships.nextSignal()
 		s.mu.Lock()
-		r, term := s.leadership, uint64(0)
+		r := s.leadership
+		term := uint64(0)
 		if r != nil {
 			term = r.term
 		}

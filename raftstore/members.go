@@ -117,7 +117,9 @@ const maxTermLag = 1000
 
 // otherGroup reports whether a node holds the log of another group. Where an identity is missing, terms are compared.
 func (s *Store) otherGroup(r report, member bool) bool {
-	ours, theirs, term := s.identity.get().Group, r.Group, s.raft.CurrentTerm()
+	ours := s.identity.get().Group
+	theirs := r.Group
+	term := s.raft.CurrentTerm()
 	switch {
 	case ours != "" && theirs != "":
 		return ours != theirs
@@ -126,7 +128,7 @@ func (s *Store) otherGroup(r report, member bool) bool {
 	case member, r.Empty, r.isBlank(), r.catchingUp() && theirs == "":
 		return false
 	default:
-		return r.term > term || !r.oldRelease() && ours != theirs
+		return r.term > term || (!r.oldRelease() && ours != theirs)
 	}
 }
 
@@ -188,7 +190,8 @@ func (s *Store) beginAdding(id raft.ServerID) (end func()) {
 	count := func(n int) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.adding[id] += n; s.adding[id] == 0 {
+		s.adding[id] += n
+		if s.adding[id] == 0 {
 			delete(s.adding, id)
 		}
 	}
@@ -214,7 +217,8 @@ func (s *Store) reserveUndoTime(ctx context.Context) (context.Context, context.C
 
 // catchUpAndPromote waits until a member has the entry at index, and makes it a voter if requested.
 func (s *Store) catchUpAndPromote(ctx context.Context, add Server, r report, index uint64) error {
-	id, term := raft.ServerID(add.ID), s.raft.CurrentTerm()
+	id := raft.ServerID(add.ID)
+	term := s.raft.CurrentTerm()
 	if r.Empty {
 		if err := s.readmitMember(ctx, id, r.Directory); err != nil {
 			return fmt.Errorf("admit node %s: %w", add.ID, err)

@@ -195,7 +195,8 @@ func (m *monitor) prepareRestart() error {
 	}
 	if err != nil && len(voterIDs(m.store.Servers())) > 1 {
 		id.OlderLog = id.OlderLog || id.mayVote()
-		id.AdmittedTerm, id.KeptVote = m.store.raft.CurrentTerm(), false
+		id.AdmittedTerm = m.store.raft.CurrentTerm()
+		id.KeptVote = false
 	}
 	return errors.Join(err, writeIdentity(identityFile{m.dir}, id))
 }

@@ -100,7 +100,8 @@ func cannotConnect(err error) bool {
 }
 
 func (t *transport) probeOnce(via *raft.NetworkTransport, to Server) (report, error) {
-	id, address := raft.ServerID(to.ID), raft.ServerAddress(to.Address)
+	id := raft.ServerID(to.ID)
+	address := raft.ServerAddress(to.Address)
 	request := &raft.RequestPreVoteRequest{RPCHeader: t.rpcHeader()}
 	request.Addr = t.labelFor(id, 0).appendTo(request.Addr)
 	var response raft.RequestPreVoteResponse

@@ -39,7 +39,8 @@ func (s *Store) Answering(ctx context.Context) []string {
 
 // awaitAnswers collects responding members until there are enough, for at most one RPC timeout.
 func (s *Store) awaitAnswers(ctx context.Context, enough func(answering []string) bool) ([]string, error) {
-	term, mark := s.raft.CurrentTerm(), s.Mark()
+	term := s.raft.CurrentTerm()
+	mark := s.Mark()
 	wait, cancel := context.WithTimeout(ctx, s.timing.RPC)
 	defer cancel()
 	for {
@@ -71,11 +72,12 @@ func (s *Store) awaitAnswers(ctx context.Context, enough func(answering []string
 // behind would delay every commit. The node named absent does not count, because it is unreachable at its new
 // address. The node named present counts, because it has responded at its new address.
 func (s *Store) checkQuorum(ctx context.Context, voters []string, present, absent string) error {
-	term, committed := s.raft.CurrentTerm(), s.raft.CommitIndex()
+	term := s.raft.CurrentTerm()
+	committed := s.raft.CommitIndex()
 	silent := func(answering []string) []string {
 		return slices.DeleteFunc(slices.Clone(voters), func(id string) bool {
 			current := id == string(s.id) || s.keepsUp(raft.ServerID(id), term, committed)
-			return id == present || id != absent && current && slices.Contains(answering, id)
+			return id == present || (id != absent && current && slices.Contains(answering, id))
 		})
 	}
 	needed := majority(len(voters))

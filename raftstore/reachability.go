@@ -77,7 +77,8 @@ type linkTable map[string]map[string]link
 // leaderUnreachable reports whether a voter has failed to reach the leader and the remaining voters are not a
 // majority. A voter that has not checked, such as one of an older release, counts as reaching the leader.
 func (t linkTable) leaderUnreachable(leader string, voters []string) bool {
-	reaching, failing := 0, 0
+	reaching := 0
+	failing := 0
 	for _, voter := range voters {
 		links, answered := t[voter]
 		if l, checked := links[leader]; checked && !l.works() {
@@ -94,7 +95,9 @@ func (t linkTable) leaderUnreachable(leader string, voters []string) bool {
 func (t linkTable) successors(leader string, voters []string) []string {
 	var all []string
 	for _, candidate := range voters {
-		reachedBy, reaches := 1, 1 // itself
+		// itself.
+		reachedBy := 1
+		reaches := 1
 		for _, voter := range voters {
 			if t[voter][candidate].works() {
 				reachedBy++
@@ -112,7 +115,8 @@ func (t linkTable) successors(leader string, voters []string) []string {
 
 // stepDownIfUnreachable returns since when this leader has been unreachable; zero if it is not.
 func (s *Store) stepDownIfUnreachable(ctx context.Context, this supervision) time.Time {
-	self, voters := string(s.id), voterIDs(s.Servers())
+	self := string(s.id)
+	voters := voterIDs(s.Servers())
 	table := linkTable{self: *s.network.links.Load()}
 	for node, r := range this.reports {
 		if r.mayVote() && !s.otherGroup(r, true) {

@@ -96,10 +96,12 @@ func (s *Offline) entriesAfterSnapshot(kind raft.LogType) []*raft.Log {
 // Last returns the index and term of the newest entry.
 func (s *Offline) Last() (index, term uint64) {
 	if s.snapshot != nil {
-		index, term = s.snapshot.Index, s.snapshot.Term
+		index = s.snapshot.Index
+		term = s.snapshot.Term
 	}
 	if n := len(s.log); n > 0 && s.log[n-1].Index > index {
-		index, term = s.log[n-1].Index, s.log[n-1].Term
+		index = s.log[n-1].Index
+		term = s.log[n-1].Term
 	}
 	return index, term
 }
@@ -150,7 +152,8 @@ func (s *Offline) Backup(w io.Writer, m Machine, omit func(entries [][]byte) (ma
 		}
 	}
 	var content bytes.Buffer
-	if state.write, err = m.Snapshot(); err == nil {
+	state.write, err = m.Snapshot()
+	if err == nil {
 		err = state.writeTo(&content)
 	}
 	if err != nil {
@@ -224,6 +227,7 @@ func (s *Offline) copySnapshot(group raft.Configuration) error {
 	if err := os.RemoveAll(filepath.Join(snapshots, old.ID)); err != nil {
 		return err
 	}
-	old.ID, old.Configuration = sink.ID(), group
+	old.ID = sink.ID()
+	old.Configuration = group
 	return filesys.SyncDir(snapshots)
 }

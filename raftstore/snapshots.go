@@ -44,7 +44,8 @@ func openSnapshots(dir string, log hclog.Logger) (checkedSnapshots, error) {
 	if err = errors.Join(err, checkWritable(s.dir)); err != nil {
 		return s, err
 	}
-	if s.FileSnapshotStore, err = raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, log); err != nil {
+	s.FileSnapshotStore, err = raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, log)
+	if err != nil {
 		return s, err
 	}
 	return s, restrictModes(s.dir) // earlier releases left them accessible to other users
@@ -95,7 +96,8 @@ func checkWritable(dir string) error {
 // metaSum returns a checksum of the metadata known before the state is written. The size and the state's checksum
 // are verified against the state instead.
 func metaSum(m raft.SnapshotMeta) (string, error) {
-	m.Size, m.Peers = 0, nil
+	m.Size = 0
+	m.Peers = nil
 	text, err := json.Marshal(m)
 	return fmt.Sprintf(snapshotSumTag, crc32.Checksum(text, crcTable())), err
 }

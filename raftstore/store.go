@@ -216,7 +216,8 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	config.HeartbeatTimeout = o.Timing.Heartbeat
 	config.ElectionTimeout = o.Timing.Election
 	if s.identity.get().catchingUp() {
-		config.HeartbeatTimeout, config.ElectionTimeout = noElectionTimeout, noElectionTimeout
+		config.HeartbeatTimeout = noElectionTimeout
+		config.ElectionTimeout = noElectionTimeout
 	}
 	config.LeaderLeaseTimeout = o.Timing.LeaderLease
 	config.CommitTimeout = o.Timing.Commit

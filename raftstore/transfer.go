@@ -91,17 +91,21 @@ func (s *Store) transferCandidates(to string) ([]raft.Server, error) {
 // message sent after this call. It returns their lag as an error after an election timeout, or at once if all are
 // far behind.
 func (s *Store) mostCurrent(ctx context.Context, candidates []raft.Server) (raft.Server, error) {
-	term, last, mark := s.raft.CurrentTerm(), s.raft.LastIndex(), s.Mark()
+	term := s.raft.CurrentTerm()
+	last := s.raft.LastIndex()
+	mark := s.Mark()
 	bounded, cancel := context.WithTimeout(ctx, s.timing.Election)
 	defer cancel()
 	for {
 		changed := s.confirm.changed.nextSignal()
 		var best raft.Server
-		most, hopeless := uint64(0), true
+		most := uint64(0)
+		hopeless := true
 		for _, c := range candidates {
 			a := s.confirm.acceptanceOf(c.ID, term)
 			if a.send > mark && a.match >= last && a.match > most {
-				best, most = c, a.match
+				best = c
+				most = a.match
 			}
 			// A node's position is unknown until it has accepted an entry of this term.
 			hopeless = hopeless && a.match > 0 && a.match+maxEntryLag < last

@@ -134,7 +134,7 @@ func (b *backups) waitForCheck(ctx context.Context, delay time.Duration) bool {
 			return false
 		case <-time.After(delay):
 		}
-		if waited >= b.checkInterval() || b.current() && b.isOutdated() {
+		if waited >= b.checkInterval() || (b.current() && b.isOutdated()) {
 			return true
 		}
 		delay = backupPollInterval
@@ -148,15 +148,19 @@ func (b *backups) isOutdated() bool { return b.savedDigest == nil || *b.savedDig
 // which would displace better backups.
 func (b *backups) writeIfDue(ctx context.Context) error {
 	times, err := b.listBackups()
-	now, last := b.now().Truncate(time.Second), b.newestTime(times[periodicBackup], times[changeBackup])
-	kind, keep := periodicBackup, b.config.Keep
+	now := b.now().Truncate(time.Second)
+	last := b.newestTime(times[periodicBackup], times[changeBackup])
+	kind := periodicBackup
+	keep := b.config.Keep
 	if now.Sub(b.newestTime(times[periodicBackup])) < b.config.Interval {
-		kind, keep = changeBackup, min(keep, maxChangeBackups)
+		kind = changeBackup
+		keep = min(keep, maxChangeBackups)
 	}
 	due := kind == periodicBackup || b.isOutdated()
 	if err == nil && due && b.current() {
 		if err = b.writeBackup(ctx, b.filePath(kind, now)); err == nil {
-			last, err = now, b.pruneOldest(kind, slices.DeleteFunc(times[kind], now.Equal), keep-1)
+			last = now
+			err = b.pruneOldest(kind, slices.DeleteFunc(times[kind], now.Equal), keep-1)
 		}
 	}
 	if former := b.state.Swap(&backupState{last, err}); err != nil && former.err == nil && ctx.Err() == nil {

@@ -73,10 +73,12 @@ func (n *Node) logStall(ctx context.Context, stall error) {
 }
 
 func (n *Node) sampleProgress() progressSample {
-	h, st := &n.health, n.store.Status()
+	h := &n.health
+	st := n.store.Status()
 	if st.Committed != h.committed {
 		if index, err := n.store.LastCommitted(); err == nil { // an unreadable log stops the node anyway
-			h.committed, h.lastEntry = st.Committed, index
+			h.committed = st.Committed
+			h.lastEntry = index
 		}
 	}
 	s := progressSample{

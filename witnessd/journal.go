@@ -24,8 +24,8 @@ type journal struct {
 	facts  *prometheus.CounterVec
 }
 
-// newJournal returns a journal that writes to log and registers its counter with registry. Every known kind starts at 0,
-// because a rate over a series misses the increment that creates the series.
+// newJournal returns a journal that writes to log and registers its counter with registry. Every known kind starts at
+// 0, because a rate over a series misses the increment that creates the series.
 func newJournal(log *slog.Logger, registry prometheus.Registerer) (*journal, error) {
 	j := &journal{
 		log: log, levels: levelsByKind(),

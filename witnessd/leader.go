@@ -198,7 +198,7 @@ func (n *Node) unregisteredNodes() []ledger.Node {
 		moved := slices.ContainsFunc(members, func(s raftstore.Server) bool {
 			return s.ID == known.ID && s.Address == known.RaftAddress
 		}) && slices.ContainsFunc(there, func(n ledger.Node) bool { return sameID(n) && n.RaftAddress != known.RaftAddress })
-		if known.ID != self.ID && (moved || member && !slices.ContainsFunc(there, sameID)) {
+		if known.ID != self.ID && (moved || (member && !slices.ContainsFunc(there, sameID))) {
 			wanted = append(wanted, known)
 		}
 	}

@@ -144,18 +144,21 @@ func New(c Config, o Options) (*Node, error) {
 
 func (n *Node) openListeners(o *Options, m *metrics.Recorder) (err error) {
 	if n.api == nil {
-		if n.api, err = n.names.listen(n.config.API.Listen); err != nil {
+		n.api, err = n.names.listen(n.config.API.Listen)
+		if err != nil {
 			return fmt.Errorf("listen for agents and clients: %w", err)
 		}
 	}
 	// Open no real port if the caller supplies the network.
 	if n.http == nil && o.API == nil && n.config.HTTP.Listen != "" {
-		if n.http, err = n.names.listen(n.config.HTTP.Listen); err != nil {
+		n.http, err = n.names.listen(n.config.HTTP.Listen)
+		if err != nil {
 			return fmt.Errorf("listen for metrics: %w", err)
 		}
 	}
 	if o.Stream == nil {
-		if o.Stream, err = n.names.listenRaft(n.config.Raft.Listen, n.config.Raft.Advertise); err != nil {
+		o.Stream, err = n.names.listenRaft(n.config.Raft.Listen, n.config.Raft.Advertise)
+		if err != nil {
 			return err
 		}
 	}
@@ -177,7 +180,8 @@ func (n *Node) closeListeners() error {
 }
 
 func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error) {
-	if n.journal, err = newJournal(n.log, n.registry); err != nil {
+	n.journal, err = newJournal(n.log, n.registry)
+	if err != nil {
 		return fmt.Errorf("prepare the journal: %w", err)
 	}
 	founders, notFounding := n.config.chooseFounders()
@@ -195,7 +199,8 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 	}
 	n.opened.Store(n.store)
 	n.problems.add(n.store.Problems)
-	n.backups, n.probe = n.newBackups(o), nodeProbe{n.identity, o.DialAPI}
+	n.backups = n.newBackups(o)
+	n.probe = nodeProbe{n.identity, o.DialAPI}
 	n.openPeerChecks(o.Stream)
 	n.arbiter = leader.New(leader.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
@@ -207,7 +212,8 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 		CheckNodes: func(ctx context.Context) *pair.Refusal { return n.rpc.CheckNodes(ctx) },
 		TrustsWall: func() bool { return n.peerChecks.Clock().Trusted },
 	})
-	if n.webhooks, err = n.newWebhooks(o); err != nil {
+	n.webhooks, err = n.newWebhooks(o)
+	if err != nil {
 		return errors.Join(err, n.store.Close())
 	}
 	signs, err := n.openCA(o.Wall)
@@ -220,7 +226,8 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 		Known: n.config.configuredNodes(), Dial: o.DialAPI, Identity: n.identity, Authority: signs,
 		TurnedAway: recorder.TurnedAway, Wall: o.Wall, Uptime: startStopwatch(), Log: n.log,
 	})
-	if n.console, err = n.newConsole(o); err != nil {
+	n.console, err = n.newConsole(o)
+	if err != nil {
 		return errors.Join(err, n.store.Close())
 	}
 	n.web = n.httpServer(recorder)

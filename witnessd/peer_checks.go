@@ -42,7 +42,8 @@ func (n *Node) listMembers() (members []peercheck.Member) {
 	if !(group{n}).isRaftMember(n.config.Node) {
 		return nil
 	}
-	st, addresses := n.store.Status(), slices.Concat(n.ledger.Nodes(), n.config.configuredNodes())
+	st := n.store.Status()
+	addresses := slices.Concat(n.ledger.Nodes(), n.config.configuredNodes())
 	contacts := map[string]time.Time{st.Leader: st.LastContact}
 	for _, p := range st.Peers {
 		if st.Role == raftstore.Leader {

@@ -116,7 +116,8 @@ func (m progressMonitor) judge(ctx context.Context, latest func() *progressSampl
 			if stalledFor >= StallTimeout {
 				m.OnChange(nil)
 			}
-			working, stalledFor = sample, 0
+			working = sample
+			stalledFor = 0
 			m.OnProgress()
 			continue
 		case late: // the other goroutines had no chance to run either

@@ -129,20 +129,23 @@ func (r *recovery) configuredMembers() (members []raftstore.Server, changed bool
 	members = r.stopped.Members()
 	for i, m := range members {
 		if n, ok := r.config.configuredNode(m.ID); ok && n.RaftAddress != m.Address {
-			members[i].Address, changed = n.RaftAddress, true
+			members[i].Address = n.RaftAddress
+			changed = true
 		}
 	}
 	return members, changed
 }
 
 func (r *recovery) setAddresses(members []raftstore.Server) error {
-	addresses, owners := map[string]string{}, map[string]string{}
+	addresses := map[string]string{}
+	owners := map[string]string{}
 	for _, m := range members {
 		if other, taken := owners[m.Address]; taken {
 			return fmt.Errorf("nodes %s and %s would both have the address %s: list every node of the witness under nodes "+
 				"in the configuration, or use --alone if the others are lost", other, m.ID, m.Address)
 		}
-		addresses[m.ID], owners[m.Address] = m.Address, m.ID
+		addresses[m.ID] = m.Address
+		owners[m.Address] = m.ID
 	}
 	return r.stopped.SetAddresses(addresses)
 }
@@ -164,14 +167,16 @@ func (r *recovery) startAlone(ctx context.Context) error {
 // checkOthersAreGone refuses to make a second witness beside nodes that may still run.
 func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 	c := r.config
-	probe, nodes := nodeProbe{dial: r.options.DialAPI}, slices.Concat(r.state.Nodes(), c.configuredNodes())
+	probe := nodeProbe{dial: r.options.DialAPI}
+	nodes := slices.Concat(r.state.Nodes(), c.configuredNodes())
 	if probe.dial == nil {
 		names := resolveNodes(ctx, c.DataDir, nodes)
 		defer names.Close()
 		probe.dial = names.DialTCP
 	}
 	if !c.Insecure {
-		if probe.identity, err = identity.Open(c.TLS, identity.Node, r.options.Log); err == nil {
+		probe.identity, err = identity.Open(c.TLS, identity.Node, r.options.Log)
+		if err == nil {
 			err = probe.identity.OutOfDate()
 		}
 		if err != nil {
@@ -208,7 +213,8 @@ func (r *recovery) checkAnswers(answers []*witnessv1.GetStatusResponse) error {
 			running = append(running, answer.GetNode())
 		}
 	}
-	if slices.Sort(running); len(running) > 0 {
+	slices.Sort(running)
+	if len(running) > 0 {
 		return fmt.Errorf("other nodes still run (%s), so nothing was changed. If they make a majority with this node, "+
 			"start it. If not, stop and disable them, and recover on one node only",
 			strings.Join(slices.Compact(running), ", "))

@@ -148,7 +148,7 @@ func mustYield(self string, uptime time.Duration, other *witnessv1.GetStatusResp
 			return other.GetLeader() != "" // it has grown already
 		}
 	}
-	return lead > uptimeTolerance || lead > -uptimeTolerance && other.GetNode() < self
+	return lead > uptimeTolerance || (lead > -uptimeTolerance && other.GetNode() < self)
 }
 
 // stopIfDuplicate stops this node if recover or restore was run on several nodes, each of which then leads its

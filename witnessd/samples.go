@@ -24,7 +24,8 @@ func (n *Node) keepSamples(ctx context.Context) {
 	for clock.Sleep(ctx, sampleCheckInterval) == nil {
 		term, _ := n.currentTerm()
 		if term != lastTerm {
-			lastTerm, termSeenAt = term, clock.Now()
+			lastTerm = term
+			termSeenAt = clock.Now()
 		}
 		update := n.rpc.TakeSamples
 		if term == nil {

@@ -13,7 +13,8 @@ import (
 // describeNode adds a node's backups and the expiry of its CA certificates to its status.
 func describeNode(self *witnessv1.NodeStatus, b *backups, k *identity.Keeper) {
 	text := func(s string) string { return strings.ToValidUTF8(s, "?") } // protobuf refuses anything else
-	state, config := b.state.Load(), b.config
+	state := b.state.Load()
+	config := b.config
 	self.Backup = &witnessv1.BackupStatus{Dir: text(config.Dir)}
 	if config.Interval > 0 {
 		self.Backup.Interval = durationpb.New(config.Interval)

@@ -53,7 +53,8 @@ type subject[T any] struct {
 // Latest returns the latest result without waiting, and starts the next round if one is due. Call it with every health
 // check. The caller must not modify the result.
 func (p *Poller[T]) Latest(ctx context.Context, c Check[T]) (T, Status) {
-	c.Timeout, c.StaleTimeout = engine.ScaleTimeout(ctx, c.Timeout), engine.ScaleTimeout(ctx, c.StaleTimeout)
+	c.Timeout = engine.ScaleTimeout(ctx, c.Timeout)
+	c.StaleTimeout = engine.ScaleTimeout(ctx, c.StaleTimeout)
 	c.MaxAge = engine.ScaleTimeout(ctx, c.MaxAge)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,7 +65,8 @@ func (p *Poller[T]) Latest(ctx context.Context, c Check[T]) (T, Status) {
 	s := p.subject
 	due := p.expired || now.Sub(s.checked) >= c.Interval
 	if p.running.IsZero() && due && c.Start(ctx, func(ctx context.Context) { p.runRound(ctx, c, s) }) {
-		p.running, p.expired = now, false
+		p.running = now
+		p.expired = false
 	}
 	switch ages := c.MaxAge > 0; {
 	case ages && s.checked.IsZero() && now.Sub(s.since) <= c.MaxAge:
@@ -83,7 +85,9 @@ func (p *Poller[T]) runRound(ctx context.Context, c Check[T], s *subject[T]) {
 	result := c.Run(ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s.result, s.checked = result, clock.Now(); c.MaxAge > 0 {
+	s.result = result
+	s.checked = clock.Now()
+	if c.MaxAge > 0 {
 		s.checked = p.running
 	}
 	p.running = time.Time{}
@@ -96,7 +100,8 @@ func (p *Poller[T]) Expire() { p.Amend(func(result T) T { return result }) }
 func (p *Poller[T]) Amend(change func(T) T) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.expired = true; p.subject != nil {
+	p.expired = true
+	if p.subject != nil {
 		p.subject.result = change(p.subject.result)
 	}
 }

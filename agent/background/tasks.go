@@ -109,7 +109,8 @@ type Job struct {
 func (j *Job) Start(ctx context.Context, start Starter, work func(context.Context)) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	earlier, done := j.done, make(chan struct{})
+	earlier := j.done
+	done := make(chan struct{})
 	if earlier != nil {
 		j.cancel()
 	}

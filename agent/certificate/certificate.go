@@ -39,7 +39,8 @@ func Open(c config.Config, known *identity.Keeper, log *slog.Logger) (*Own, erro
 	}
 	if known == nil {
 		var err error
-		if o.Identity, err = OpenIdentity(c, log); err != nil {
+		o.Identity, err = OpenIdentity(c, log)
+		if err != nil {
 			return nil, fmt.Errorf("%w (get a certificate with witness-agent enroll and a token, or issue one with "+
 				"witnessctl certs host; --insecure disables TLS, for tests only)", err)
 		}

@@ -30,7 +30,9 @@ const (
 // keepRenewed renews a certificate from the witness's CA after two thirds of its lifetime. The key is reused, so
 // only one file is replaced and key and certificate always match.
 func (o *Own) keepRenewed(ctx context.Context) {
-	k, failed, chance := o.Identity, 0, rand.Float64()
+	k := o.Identity
+	failed := 0
+	chance := rand.Float64()
 	for {
 		wait := renewInterval/2 + rand.N(renewInterval)
 		due, ok := k.Renewable()
@@ -41,7 +43,8 @@ func (o *Own) keepRenewed(ctx context.Context) {
 			if err != nil && (failed%failuresPerLog == 0 || errors.Is(err, errDiscarded)) {
 				o.Log.WarnContext(ctx, "certificate not renewed; retrying", "expires", k.Expires(), "error", err)
 			}
-			if failed++; err == nil {
+			failed++
+			if err == nil {
 				failed = 0
 			}
 			if errors.Is(err, link.NoAuthority) {

@@ -177,11 +177,12 @@ func (c Config) Validate() []string {
 		c.Cluster.validate(check)
 	}
 	check(len(c.Instances) > 0 || c.Cluster != nil, "instances must name at least one database instance")
-	seen, addresses := map[string]bool{}, map[netip.Addr]string{}
+	seen := map[string]bool{}
+	addresses := map[netip.Addr]string{}
 	for i, in := range c.Instances {
 		check(in.Name != "", "instances[%d].name must be set", i)
 		// The name is used in file names.
-		check(in.Name == "" || filepath.Base(in.Name) == in.Name && !strings.HasPrefix(in.Name, "."),
+		check(in.Name == "" || (filepath.Base(in.Name) == in.Name && !strings.HasPrefix(in.Name, ".")),
 			"instances[%d].name (%q) must not contain a slash or begin with a dot", i, in.Name)
 		check(!seen[in.Name], "instances: name %q is used twice", in.Name)
 		seen[in.Name] = true

@@ -54,7 +54,7 @@ func (f Fence) validate(check checker) {
 
 func plainTableName(s string) bool {
 	plain := func(r rune) bool {
-		return r == '_' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'
+		return r == '_' || ('0' <= r && r <= '9') || ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
 	}
 	return s != "" && len(s) <= 32 && !strings.ContainsFunc(s, func(r rune) bool { return !plain(r) }) &&
 		(s[0] < '0' || s[0] > '9')
@@ -139,5 +139,5 @@ func validateHook(h hook.Hook, i int, check checker) {
 }
 
 func isListenAddress(s string) bool {
-	return isHostPort(s) || strings.HasPrefix(s, ":") && isHostPort("any"+s)
+	return isHostPort(s) || (strings.HasPrefix(s, ":") && isHostPort("any"+s))
 }

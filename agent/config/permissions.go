@@ -21,7 +21,8 @@ func (c Config) ExposedFiles() (open []string, err error) { return c.checkPermis
 func (c Config) checkPermissions(fix bool) (open []string, err error) {
 	for _, dir := range [][2]string{{"state_dir", c.StateDir}, {"run_dir", c.RunDir}} {
 		found, bad := filesys.RestrictDir(dir[0], dir[1], fix)
-		open, err = append(open, found...), errors.Join(err, bad)
+		open = append(open, found...)
+		err = errors.Join(err, bad)
 	}
 	for _, i := range c.Instances {
 		if check := i.Spec().CheckSecrets; check != nil {

@@ -110,7 +110,9 @@ func (f Finding) withError(err error, do string) Finding {
 }
 
 func (f Finding) withWarning(detail, do string) Finding {
-	f.Result, f.Detail, f.Do = Weak, detail, do
+	f.Result = Weak
+	f.Detail = detail
+	f.Do = do
 	return f
 }
 

@@ -92,7 +92,9 @@ func FixFindings(instance string, all []engine.Fix, dry bool) []Finding {
 func (h host) partnerOf(ctx context.Context, instance string, options Options) engine.Partner {
 	p := engine.Partner{Self: h.config.Host}
 	if file, known, err := h.store.Epoch(instance).Load(); err == nil && known {
-		p.Pair, p.Host, p.Address = file.Name, file.Peer.Host, file.Peer.ServiceAddress
+		p.Pair = file.Name
+		p.Host = file.Peer.Host
+		p.Address = file.Peer.ServiceAddress
 		who, err := identity.Open(h.config.TLS, identity.Host, nil)
 		if err == nil && p.Host != "" && file.Peer.LinkAddress != "" {
 			reply, _ := partner.Describe(ctx, file.Peer.LinkAddress, nil, who, identity.Named(identity.Host, p.Host), file.Pair)

@@ -65,7 +65,8 @@ type Part struct {
 // NewPart returns an instance's Part. changed is called when there is news to report, and must not block.
 func NewPart(eng engine.Engine, log *slog.Logger, changed func()) *Part {
 	p := &Part{kind: eng.Kind(), log: log, changed: changed, wake: make(chan struct{}, 1)}
-	if p.engine, _ = eng.(engine.Driller); p.engine == nil {
+	p.engine, _ = eng.(engine.Driller)
+	if p.engine == nil {
 		p.state.Unable = "its engine " + p.kind + " has no writer for drills"
 	}
 	return p
@@ -78,7 +79,8 @@ func (p *Part) SetOrder(o Order, hosts map[string]string) {
 	if o == p.want {
 		return
 	}
-	p.want, p.hosts = o, hosts
+	p.want = o
+	p.hosts = hosts
 	select {
 	case p.wake <- struct{}{}:
 	default:
@@ -129,7 +131,8 @@ func (p *Part) Run(ctx context.Context) {
 		case <-p.wake:
 		}
 		p.mu.Lock()
-		want, hosts := p.want, p.hosts
+		want := p.want
+		hosts := p.hosts
 		p.mu.Unlock()
 		if writer != nil && want.Drill != of { // the drill was aborted
 			p.finishWriter(ctx, of, writer)
@@ -141,7 +144,8 @@ func (p *Part) Run(ctx context.Context) {
 		case Write:
 			if writer == nil {
 				p.setState(State{Drill: want.Drill})
-				writer, of = NewWriter(ctx, p.openTables(want.Drill, hosts)), want.Drill
+				writer = NewWriter(ctx, p.openTables(want.Drill, hosts))
+				of = want.Drill
 			}
 		case GoOn:
 			if writer == nil {
@@ -210,7 +214,8 @@ func (p *Part) dropLeftovers(ctx context.Context, drill string, tables map[strin
 }
 
 func (p *Part) reportResult(ctx context.Context, s State, err error) {
-	if s.Counted = true; err != nil {
+	s.Counted = true
+	if err != nil {
 		p.log.WarnContext(ctx, "could not finish the drill", "drill", s.Drill, "error", err)
 		s.Trouble = engine.OneLine(err.Error())
 	}

@@ -180,7 +180,8 @@ func computeResult(acks []ack, rows []int64) Result {
 			before := acks[i-1].at
 			r.Outages = append(r.Outages, a.at.Sub(before))
 			if !lost.IsZero() {
-				r.Loss, lost = max(r.Loss, before.Sub(lost), writeInterval), time.Time{}
+				r.Loss = max(r.Loss, before.Sub(lost), writeInterval)
+				lost = time.Time{}
 			}
 		}
 		at, there := slices.BinarySearch(rows, a.row)

@@ -25,7 +25,7 @@ func CheckAddress(address string) error {
 // IsWildcardHost reports whether host is a wildcard, which a server can listen on but a client cannot dial.
 func IsWildcardHost(host string) bool {
 	ip := net.ParseIP(host)
-	return host == "" || host == "*" || ip != nil && ip.IsUnspecified()
+	return host == "" || host == "*" || (ip != nil && ip.IsUnspecified())
 }
 
 // ParseSession reads a client's HOST:PORT as a database shows it, without brackets around an IPv6 address. ok is false

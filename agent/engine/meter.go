@@ -25,7 +25,8 @@ type sample struct {
 // shrinks, because the primary keeps writing while the mirror catches up.
 func (m *Meter) Measure(p Progress, at time.Time) Progress {
 	if p.Step != m.step {
-		m.step, m.samples = p.Step, nil
+		m.step = p.Step
+		m.samples = nil
 	}
 	if p.Total <= 0 {
 		return p

@@ -51,12 +51,14 @@ func formatBytesLike(n, like int64) string {
 // unitOf returns the unit for a size and the number of decimals to show.
 func unitOf(n int64) (size int64, digits int, unit string) {
 	const base = 1000
-	size, unit = 1, "B"
+	size = 1
+	unit = "B"
 	for _, next := range []string{"kB", "MB", "GB", "TB", "PB"} {
 		if n < size*base {
 			break
 		}
-		size, unit = size*base, next
+		size = size * base
+		unit = next
 	}
 	if size > 1 && n < 10*size {
 		digits = 1

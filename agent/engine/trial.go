@@ -23,7 +23,8 @@ func (t *Trial) Wait(passed time.Duration, due bool, try func() bool) {
 	case t.underway:
 		t.Waited += min(passed, stallStep)
 	case due && try():
-		t.underway, t.Waited = true, 0
+		t.underway = true
+		t.Waited = 0
 	}
 }
 

@@ -89,7 +89,10 @@ func New(ctx context.Context, clock func() lease.Instant, alarm clock.Alarm[leas
 func (f *Fence) Renew(until lease.Instant, endless bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.until, f.endless, f.armed, f.stopPending = until, endless, true, false
+	f.until = until
+	f.endless = endless
+	f.armed = true
+	f.stopPending = false
 	if !endless && until < f.wakeAt {
 		f.wakeLoop()
 	}
@@ -115,7 +118,7 @@ func (f *Fence) Within(ctx context.Context, work func(context.Context) error) er
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	f.mu.Lock()
-	if !f.armed || !f.endless && f.clock() >= f.until {
+	if !f.armed || (!f.endless && f.clock() >= f.until) {
 		f.mu.Unlock()
 		return ErrEnded
 	}
@@ -175,7 +178,8 @@ func (f *Fence) setStopPending(yes bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := f.stopPending
-	if f.stopPending = yes && !f.armed; f.stopPending && !before {
+	f.stopPending = yes && !f.armed
+	if f.stopPending && !before {
 		f.wakeLoop()
 	}
 }

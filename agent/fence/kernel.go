@@ -351,7 +351,9 @@ func (k *Kernel) requestState(name string, r Right, readers bool) (number uint64
 		return 0, false
 	}
 	w.reviewWithheld(now) // the former lease may have expired unnoticed
-	w.right, w.readers, w.needsShut = r, readers, true
+	w.right = r
+	w.readers = readers
+	w.needsShut = true
 	w.reviewWithheld(now)
 	w.endless = w.endless || r.Endless
 	w.number++
@@ -435,7 +437,9 @@ func (k *Kernel) waitUntil(timeout time.Duration, unmet string, met func() bool)
 	defer timer.Stop()
 	for {
 		k.mu.Lock()
-		ok, passDone, err := met(), k.passDone, k.err
+		ok := met()
+		passDone := k.passDone
+		err := k.err
 		k.mu.Unlock()
 		if ok {
 			return nil

@@ -118,7 +118,9 @@ func (w *writer) addClientSet(in content, f family, life time.Duration) (*nftabl
 		return nil, err
 	}
 	set := w.timedSet(f.set, key)
-	set.Dynamic, set.Timeout, set.Size = true, life, clientsSize
+	set.Dynamic = true
+	set.Timeout = life
+	set.Size = clientsSize
 	return set, w.addSet(set, in)
 }
 

@@ -78,9 +78,11 @@ func (r *netRules) encodeBatch(list []element) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		kind, flags := unix.NFT_MSG_NEWSETELEM, netlink.Create
+		kind := unix.NFT_MSG_NEWSETELEM
+		flags := netlink.Create
 		if e.remove {
-			kind, flags = unix.NFT_MSG_DELSETELEM, 0
+			kind = unix.NFT_MSG_DELSETELEM
+			flags = 0
 		}
 		if n == len(list)-1 {
 			flags |= netlink.Acknowledge

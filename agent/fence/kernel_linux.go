@@ -51,7 +51,8 @@ func openRuleset(o KernelOptions) (ruleset, error) {
 		return nil, err
 	}
 	var err error
-	if r.watch, err = startWatch(o.Table, o.netns); err != nil {
+	r.watch, err = startWatch(o.Table, o.netns)
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("listen to changes of the ruleset: %w", err), r.dropConn())
 	}
 	return r, nil
@@ -81,7 +82,8 @@ func (r *netRules) open() error {
 		}
 		return fmt.Errorf("open a netlink socket: %w", classifyError(err))
 	}
-	r.conn, r.socket = conn, socket
+	r.conn = conn
+	r.socket = socket
 	return nil
 }
 
@@ -92,7 +94,8 @@ func (r *netRules) dropConn() error {
 		return nil
 	}
 	err := r.conn.CloseLasting()
-	r.conn, r.socket = nil, nil
+	r.conn = nil
+	r.socket = nil
 	return err
 }
 
@@ -384,7 +387,8 @@ func (r *netRules) readDetails(in *content) error {
 	if err != nil {
 		return err
 	}
-	in.rules, in.open = map[string]int{}, map[string]timedPort{}
+	in.rules = map[string]int{}
+	in.open = map[string]timedPort{}
 	for _, id := range ids {
 		in.rules[id.chain]++
 	}

@@ -39,7 +39,8 @@ func (k *Kernel) reconcile() error {
 	now := k.o.Clock()
 	if err == nil && (k.recheck || now.Sub(k.checked) >= checkInterval) {
 		err = k.rules.checkIntact()
-		k.checked, k.recheck = now, err != nil
+		k.checked = now
+		k.recheck = err != nil
 	}
 	if err != nil || k.needsInstall() {
 		lost := err
@@ -109,7 +110,8 @@ func (k *Kernel) finishPass(err error) {
 		k.warned = true
 		k.o.Logger.ErrorContext(k.ctx, "cannot update the kernel fence; retrying", "error", err)
 	}
-	k.err, k.busySince = err, 0
+	k.err = err
+	k.busySince = 0
 	close(k.passDone)
 	k.passDone = make(chan struct{})
 }
@@ -169,7 +171,9 @@ func (k *Kernel) shutSome(fresh bool) error {
 	defer k.mu.Unlock()
 	for w, n := range numbers {
 		if w.number == n {
-			w.done, w.needsShut, w.endless = n, false, false
+			w.done = n
+			w.needsShut = false
+			w.endless = false
 		} else {
 			// A later request has arrived, but callers waiting for this close are satisfied.
 			w.done = max(w.done, n)

@@ -66,7 +66,8 @@ func (r *netRules) writeTable(c *nftables.Conn, in content, p plan) (int, error)
 	known := slices.Clone(p.letGo)
 	for _, s := range p.states {
 		known = append(known, s.service.Name)
-		sets, chains = append(sets, setNames(s.service)...), append(chains, chainNames(s.service.Name)...)
+		sets = append(sets, setNames(s.service)...)
+		chains = append(chains, chainNames(s.service.Name)...)
 		sessionSets, err := w.writeSessionSets(in, s.service)
 		if err != nil {
 			return 0, err
@@ -224,11 +225,14 @@ func (w *writer) emptyChain(name string) *nftables.Chain {
 
 // writeService writes the rules of one instance.
 func (w *writer) writeService(b bases, resetClient *nftables.Chain, own agentChains, s Service) {
-	in, out := w.emptyChain(inChain(s)), w.emptyChain(outChain(s))
+	in := w.emptyChain(inChain(s))
+	out := w.emptyChain(outChain(s))
 	w.addRule(in, matchLocal(), matchAgentMark(), jumpTo(own.in))
 	w.addRule(out, jumpTo(own.out))
 	w.writeSessionRules(out, s)
-	input, output, forward := w.instanceChain(b.input, s), w.instanceChain(b.output, s), w.instanceChain(b.forward, s)
+	input := w.instanceChain(b.input, s)
+	output := w.instanceChain(b.output, s)
+	forward := w.instanceChain(b.forward, s)
 	for _, address := range anyAddress(s.Addresses) {
 		w.addRule(input, matchDest(address), tcpPort(toPort, s.Port), jumpTo(in))
 		w.addRule(output, matchSource(address), tcpPort(fromPort, s.Port), jumpTo(out))
@@ -356,9 +360,11 @@ func matchAddress(a netip.Addr, at4, at6 uint32) []expr.Any {
 	if !a.IsValid() {
 		return nil
 	}
-	family, at := byte(unix.NFPROTO_IPV4), at4
+	family := byte(unix.NFPROTO_IPV4)
+	at := at4
 	if a.Is6() {
-		family, at = unix.NFPROTO_IPV6, at6
+		family = unix.NFPROTO_IPV6
+		at = at6
 	}
 	b := a.AsSlice()
 	return []expr.Any{

@@ -83,6 +83,8 @@ func (k *Kernel) applySessions(w *target, service Service, s withheldSessions) e
 	if w.sessions.number != s.number { // More may have been discarded meanwhile.
 		remaining = joinSessions(w.sessions.discarded, remaining)
 	}
-	w.sessions.discarded, w.sessions.done, w.sessions.inherited = remaining, s.number, true
+	w.sessions.discarded = remaining
+	w.sessions.done = s.number
+	w.sessions.inherited = true
 	return nil
 }

@@ -100,7 +100,8 @@ func (r *netRules) showSets(in content, s *Shown) error {
 		}
 		for _, e := range elements {
 			s.Open, s.Readers = true, name == readsSet(service)
-			s.Endless, s.Left = e.Timeout == 0, e.Expires
+			s.Endless = e.Timeout == 0
+			s.Left = e.Expires
 		}
 		if s.Open {
 			return nil

@@ -32,7 +32,8 @@ func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
 		ctx: context.WithoutCancel(ctx), o: o, targets: map[string]*target{}, releasing: map[string]uint64{}, generation: 1,
 		passDone: make(chan struct{}), wake: make(chan struct{}, 1), done: make(chan struct{}),
 	}
-	if k.rules, err = o.dial(o); err != nil {
+	k.rules, err = o.dial(o)
+	if err != nil {
 		return nil, fmt.Errorf("kernel fence: %w", err)
 	}
 	var left []Shown
@@ -58,7 +59,7 @@ func retryTransient(step func() error) error {
 	timedOut := false
 	for try := 1; ; try++ {
 		err := step()
-		transient := errors.Is(err, errTokenOut) || errors.Is(err, errLost) || errors.Is(err, errNoAnswer) && !timedOut
+		transient := errors.Is(err, errTokenOut) || errors.Is(err, errLost) || (errors.Is(err, errNoAnswer) && !timedOut)
 		if !transient || try == startTries {
 			return err
 		}

@@ -42,7 +42,8 @@ func (k *Kernel) SetAnswers(name string, answers lease.Answers) {
 	if w.withheld.active == withhold || !w.isLive(now) || w.readers || w.right.Endless {
 		return
 	}
-	w.withheld.active, w.withheld.discarding = withhold, answers == lease.AnswersDiscarded
+	w.withheld.active = withhold
+	w.withheld.discarding = answers == lease.AnswersDiscarded
 	if withhold {
 		w.withheld.since = now
 	}
@@ -63,7 +64,9 @@ func (w *target) reviewWithheld(now lease.Instant) {
 	switch {
 	case !w.withheld.active:
 	case !w.isLive(now) || w.readers:
-		w.withheld.active, w.withheld.discarding, w.needsShut = false, true, true
+		w.withheld.active = false
+		w.withheld.discarding = true
+		w.needsShut = true
 	case w.right.Endless:
 		w.withheld.active = false
 		w.number++
@@ -110,7 +113,8 @@ func (k *Kernel) finishDiscard(w *target, err error, now lease.Instant) time.Dur
 	}
 	w.withheld = withheldAnswers{}
 	if w.isLive(now) {
-		w.needsShut, w.endless = true, w.right.Endless
+		w.needsShut = true
+		w.endless = w.right.Endless
 		w.number++
 	}
 	return 0

@@ -69,7 +69,8 @@ func (b *barredHosts) setFile(file lease.File, now lease.Instant) {
 	if file.Primary == b.self && (file.Epoch == b.saved.Epoch || file.Epoch == b.saved.Epoch+1) {
 		for _, h := range file.Hosts.All() {
 			if slices.Contains(b.saved.Confirmed, h.Host) {
-				next.Confirmed, next.Epoch = append(next.Confirmed, h.Host), file.Epoch
+				next.Confirmed = append(next.Confirmed, h.Host)
+				next.Epoch = file.Epoch
 			}
 		}
 	}
@@ -99,7 +100,8 @@ func (b *barredHosts) confirmHosts(latest map[string]*lease.PartnerMessage) bool
 	for host, says := range latest {
 		if says.Epoch == b.file.Epoch && says.Primary == b.self && says.Engine.Role != lease.RolePrimary &&
 			!slices.Contains(next.Confirmed, host) {
-			next.Confirmed, next.Epoch = append(slices.Clone(next.Confirmed), host), b.file.Epoch
+			next.Confirmed = append(slices.Clone(next.Confirmed), host)
+			next.Epoch = b.file.Epoch
 			slices.Sort(next.Confirmed)
 		}
 	}

@@ -47,7 +47,8 @@ func (f *Instance) SetMarkError(err error) { f.markErr = err }
 // supervisorFences reports whether the supervisor kills a hung agent and then stops the database, within this
 // instance's lease.
 func (h *Host) supervisorFences(s *lease.State) bool {
-	limit, t := h.o.Watchdog.Limit(), s.File.Timing
+	limit := h.o.Watchdog.Limit()
+	t := s.File.Timing
 	fits := s.File.Pair == "" || limit <= timing.MaxWatchdogTimeout(t.Lease, t.Guard)
 	return h.atEnd && limit > 0 && fits
 }

@@ -29,7 +29,8 @@ type kernelResult struct {
 
 func (r *kernelRetry) schedule(now lease.Instant) {
 	r.delay = min(max(2*r.delay, kernelRetryDelay), maxKernelRetryDelay)
-	r.at, r.pending = now.Add(r.delay), nil
+	r.at = now.Add(r.delay)
+	r.pending = nil
 }
 
 // Instances yields the fences of each instance, with its state.
@@ -41,7 +42,8 @@ func (h *Host) RetryKernel(ctx context.Context, instances Instances, now lease.I
 	r := &h.retry
 	select {
 	case result := <-r.pending:
-		if h.kernelErr = result.err; result.err != nil {
+		h.kernelErr = result.err
+		if result.err != nil {
 			r.schedule(now)
 			return false
 		}
@@ -87,7 +89,8 @@ func (h *Host) adoptKernel(ctx context.Context, instances Instances, result kern
 	}
 	for f, s := range instances {
 		k := &f.kernel
-		if f.UpdateRules(ctx, s); !k.on.Load() {
+		f.UpdateRules(ctx, s)
+		if !k.on.Load() {
 			continue
 		}
 		// Rules that existed already have kept their state.

@@ -52,14 +52,15 @@ const kernelRetryDelay = time.Second
 
 // installRules installs the rules for s, unless they are current or a retry is not yet due.
 func (k *kernelRules) installRules(ctx context.Context, s fence.Service, st *lease.State, now lease.Instant) {
-	if sameService(s, k.service) && (k.on.Load() && k.err == nil || k.err != nil && now < k.retryAt) {
+	if sameService(s, k.service) && ((k.on.Load() && k.err == nil) || (k.err != nil && now < k.retryAt)) {
 		return
 	}
 	var right fence.Right
 	if until, endless, ok := st.ServeUntil(now); ok {
 		right = fence.Right{Until: until, Endless: endless}
 	}
-	before, bad := k.on.Load(), k.err
+	before := k.on.Load()
+	bad := k.err
 	err := k.fence.Guard(s, right)
 	k.service, k.err, k.retryAt = s, nil, now.Add(kernelRetryDelay)
 	if err != nil && !errors.Is(err, fence.ErrTryingOn) {
@@ -72,9 +73,10 @@ func (k *kernelRules) installRules(ctx context.Context, s fence.Service, st *lea
 		return
 	}
 	k.on.Store(true)
-	k.endless = k.endless || !before && right.Endless
+	k.endless = k.endless || (!before && right.Endless)
 	if !before {
-		k.former, k.pending = true, true
+		k.former = true
+		k.pending = true
 		if err != nil {
 			k.log.WarnContext(ctx, "the kernel fence is not installed yet; using a weaker level meanwhile", "error", err)
 			return
@@ -102,7 +104,8 @@ func (k *kernelRules) openForWrites(ctx context.Context, r lease.Renew) {
 		return
 	}
 	right := fence.Right{Until: r.Until, Endless: r.Endless}
-	k.readers, k.former = 0, false
+	k.readers = 0
+	k.former = false
 	if k.endless && !r.Endless {
 		if err := k.fence.OpenNow(k.name, right); err != nil {
 			k.log.WarnContext(ctx, "the kernel fence has no expiry yet; the pair will not be armed until it has", "error", err)
@@ -118,23 +121,26 @@ func (k *kernelRules) openForWrites(ctx context.Context, r lease.Renew) {
 // the database is down or writable without a lease: the next process to start may be a former primary, which
 // accepts writes until it reaches its partner.
 func (k *kernelRules) openForReads(st *lease.State, now lease.Instant, wanted bool) {
-	duration, e := st.File.Timing.Lease, st.Status(now).Engine
+	duration := st.File.Timing.Lease
+	e := st.Status(now).Engine
 	if !k.on.Load() || e.Began == 0 {
 		return
 	}
 	copies := st.File.Epoch > 0 && st.File.Primary != st.Self
 	if !e.Running || e.Writable {
-		if k.readers > now || k.former && copies {
+		if k.readers > now || (k.former && copies) {
 			k.fence.OpenForReads(k.name, 0)
 		}
-		k.readers, k.former = 0, false
+		k.readers = 0
+		k.former = false
 		return
 	}
 	until := e.Began.Add(duration)
 	if !wanted || !copies || e.Role != lease.RoleMirror || until.Sub(k.readers) < duration/4 {
 		return
 	}
-	k.readers, k.former = until, false
+	k.readers = until
+	k.former = false
 	k.fence.OpenForReads(k.name, until)
 }
 
@@ -144,7 +150,9 @@ func (k *kernelRules) removeRules(ctx context.Context) {
 		return
 	}
 	k.on.Store(false)
-	k.err, k.service, k.readers = nil, fence.Service{}, 0
+	k.err = nil
+	k.service = fence.Service{}
+	k.readers = 0
 	if err := k.fence.LetGo(k.name); err != nil {
 		k.log.ErrorContext(ctx, "the kernel fence still blocks the port of a database that is no longer managed; run "+
 			"witness-agent fence remove as root", "error", err)

@@ -44,19 +44,21 @@ func findHierarchy(membership, mounts string) (found hierarchy) {
 		switch parts := strings.SplitN(strings.TrimSpace(line), ":", 3); {
 		case len(parts) < 3:
 		case slices.Contains(strings.Split(parts[1], ","), controller):
-			group, found.isV1 = parts[2], true
+			group = parts[2]
+			found.isV1 = true
 		case parts[1] == "" && !found.isV1:
 			group = parts[2]
 		}
 	}
 	for line := range strings.Lines(mounts) {
 		before, after, _ := strings.Cut(line, " - ")
-		mount, fs := strings.Fields(before), strings.Fields(after)
+		mount := strings.Fields(before)
+		fs := strings.Fields(after)
 		if len(mount) < 5 || len(fs) < 3 {
 			continue
 		}
 		isV1 := fs[0] == "cgroup" && slices.Contains(strings.Split(fs[2], ","), controller)
-		isMatch := found.isV1 && isV1 || !found.isV1 && fs[0] == "cgroup2"
+		isMatch := (found.isV1 && isV1) || (!found.isV1 && fs[0] == "cgroup2")
 		// A container may have only a subtree mounted.
 		below, isVisible := strings.CutPrefix(group+"/", strings.TrimSuffix(mount[3], "/")+"/")
 		if !isMatch || !isVisible {

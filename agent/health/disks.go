@@ -82,8 +82,11 @@ func searchDisks(
 func (w *diskWatcher) sample(ctx context.Context, now lease.Instant, limits map[string]IOLimit) {
 	w.advanceSearch(ctx, now)
 	for _, d := range w.disks {
-		r, limit := d.meter.Read(), d.meter.SelectLimit(limits)
-		r.At, r.MaxIOPS, r.MaxBytesPerSecond = now.Sub(0), limit.IOPS, limit.BytesPerSecond
+		r := d.meter.Read()
+		limit := d.meter.SelectLimit(limits)
+		r.At = now.Sub(0)
+		r.MaxIOPS = limit.IOPS
+		r.MaxBytesPerSecond = limit.BytesPerSecond
 		if d.tracker.IsInDoubt() {
 			r.Shared = d.meter.ReadShared()
 		}
@@ -99,7 +102,9 @@ func (w *diskWatcher) sample(ctx context.Context, now lease.Instant, limits map[
 func (w *diskWatcher) advanceSearch(ctx context.Context, now lease.Instant) {
 	select {
 	case found := <-w.searching:
-		w.searching, w.searchedAt, w.firstSearch = nil, now, hosthealth.DiskTracker{}
+		w.searching = nil
+		w.searchedAt = now
+		w.firstSearch = hosthealth.DiskTracker{}
 		w.nextSearch = now.Add(min(max(searchCostRatio*found.took, minSearchInterval), maxSearchInterval))
 		w.adopt(found)
 	default:
@@ -123,7 +128,8 @@ func (w *diskWatcher) hastenSearch() {
 // adopt keeps what is known of the disks that are still in use, or may be.
 func (w *diskWatcher) adopt(found searchResult) {
 	old := w.disks
-	w.disks, w.pid = nil, found.pid
+	w.disks = nil
+	w.pid = found.pid
 	for n, disk := range found.disks {
 		var d *watchedDisk
 		if i := slices.IndexFunc(old, func(d *watchedDisk) bool { return d.meter.Number == disk.Number }); i >= 0 {
@@ -132,7 +138,8 @@ func (w *diskWatcher) adopt(found searchResult) {
 		} else {
 			d = &watchedDisk{meter: w.host.OpenMeter(disk), tracker: hosthealth.DiskTracker{Limits: w.limits}}
 		}
-		d.meter.DiskCounters, d.isEssential = disk, n < found.essential
+		d.meter.DiskCounters = disk
+		d.isEssential = n < found.essential
 		w.disks = append(w.disks, d)
 	}
 	for _, d := range old {

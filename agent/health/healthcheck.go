@@ -48,7 +48,8 @@ func (m *Monitor) runHealthChecks(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var last lease.Observation
-	inRow, grew := 0, false
+	inRow := 0
+	grew := false
 	for {
 		began := m.o.Clock()
 		seen := m.checkHealth(ctx)
@@ -57,10 +58,11 @@ func (m *Monitor) runHealthChecks(ctx context.Context) {
 		// The agent's own commits are too rare to show in two consecutive checks. Under client writes, slower
 		// checks would prolong the commit stall after a mirror is lost.
 		grows := seen.Position > last.Position
-		if !isIdle(last, seen) || grows && grew {
+		if !isIdle(last, seen) || (grows && grew) {
 			inRow = 0
 		}
-		last, grew = seen, grows
+		last = seen
+		grew = grows
 		var beats <-chan struct{}
 		pause := probeInterval - m.o.Clock().Sub(began)
 		if m.isSettling(seen, began) {
@@ -70,10 +72,12 @@ func (m *Monitor) runHealthChecks(ctx context.Context) {
 			pause = lease.StallDelay // The commit may have waited for a whole idleInterval already.
 		}
 		if inRow >= checksUntilIdle && m.mayIdle.Load() {
-			pause, beats = idleInterval, m.beats
+			pause = idleInterval
+			beats = m.beats
 		}
 		if m.unpaired.Load() {
-			pause, beats = unpairedInterval, m.paired
+			pause = unpairedInterval
+			beats = m.paired
 		}
 		timer.Reset(pause) // once: Go wakes up for the earliest time that a timer was set to
 		select {
@@ -155,7 +159,9 @@ func (m *Monitor) checkHealth(ctx context.Context) lease.Observation {
 // postFailure reports a health check that has failed or is late.
 func (m *Monitor) postFailure(ctx context.Context, err error) {
 	m.o.Log.DebugContext(ctx, "health check failed", "error", err)
-	now, hangs, isLate := m.o.Clock(), errors.Is(err, engine.ErrHung), errors.Is(err, context.DeadlineExceeded)
+	now := m.o.Clock()
+	hangs := errors.Is(err, engine.ErrHung)
+	isLate := errors.Is(err, context.DeadlineExceeded)
 	working := isLate && !hangs && m.judge.readProgress(now) != hosthealth.NoProgress
 	m.judge.recordFailure(working, now)
 	m.judgeHost(ctx)
@@ -221,10 +227,15 @@ func toObservation(st engine.State, began lease.Instant) lease.Observation {
 		UpgradePending: st.UpgradePending, History: st.History, Confirmed: st.Mirror.Confirmed,
 		UsedTimeline: st.UsedTimeline,
 	}
-	e.Warnings, e.Warning, e.OnlyKept = engineWarnings(st), "", false
-	e.CommitWait, e.MirrorReceiving, e.MirrorBacklog = st.Mirror.CommitWait, st.Mirror.Receiving, st.Mirror.Backlog
+	e.Warnings = engineWarnings(st)
+	e.Warning = ""
+	e.OnlyKept = false
+	e.CommitWait = st.Mirror.CommitWait
+	e.MirrorReceiving = st.Mirror.Receiving
+	e.MirrorBacklog = st.Mirror.Backlog
 	e.Waiting = st.Mirror.Waiting
-	e.CanceledWaits, e.CanceledOffset = st.Mirror.CanceledWaits, st.Mirror.CanceledOffset
+	e.CanceledWaits = st.Mirror.CanceledWaits
+	e.CanceledOffset = st.Mirror.CanceledOffset
 	e.Databases = slices.Clone(st.Databases)
 	for n := range e.Databases {
 		e.Databases[n].Detail = engine.OneLine(e.Databases[n].Detail)

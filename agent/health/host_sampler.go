@@ -92,8 +92,10 @@ func (s *hostSampler) Sample(ctx context.Context, now lease.Instant, e *hostheal
 		s.isSaturated.Store(s.disks.isSaturated())
 	}
 	f := hostFindings{s.disks.findWorst(), s.link.IsLossy(), s.steal.IsStolen(), s.throttle.IsThrottled()}
-	e.Disk, e.DataHung = f.disk.state, f.disk.state == hosthealth.DiskHung && f.disk.isEssential
-	e.LossyLink, e.CPUSteal = f.isLinkLossy, f.isStolen || f.isThrottled
+	e.Disk = f.disk.state
+	e.DataHung = f.disk.state == hosthealth.DiskHung && f.disk.isEssential
+	e.LossyLink = f.isLinkLossy
+	e.CPUSteal = f.isStolen || f.isThrottled
 	if f != *s.findings.Load() {
 		s.findings.Store(new(f))
 		s.onChange()
@@ -111,7 +113,8 @@ func (s *hostSampler) sampleLink(ctx context.Context, elapsed time.Duration) {
 }
 
 func (s *hostSampler) sampleSteal(elapsed time.Duration) {
-	before, now := s.cpuTime, s.host.ReadCPUTime()
+	before := s.cpuTime
+	now := s.host.ReadCPUTime()
 	s.cpuTime = now
 	if before.Used > 0 && now.Used >= before.Used {
 		s.steal.Add(hosthealth.CPUTime{

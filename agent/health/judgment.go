@@ -50,16 +50,20 @@ type hostJudge struct {
 func (j *hostJudge) recordAnswer(e *lease.Observation, now lease.Instant) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !e.Running || j.run != "" && j.run != e.Run {
+	if !e.Running || (j.run != "" && j.run != e.Run) {
 		j.forgetWorkLocked()
 	}
-	j.running, j.run, j.stalled, j.silentSince = e.Running, e.Run, e.Stalled, 0
+	j.running = e.Running
+	j.run = e.Run
+	j.stalled = e.Stalled
+	j.silentSince = 0
 	j.progress.AddAnswer(now.Sub(0))
 }
 
 // forgetWorkLocked drops the evidence about a run of the database that has ended.
 func (j *hostJudge) forgetWorkLocked() {
-	j.progress, j.overloadReports = hosthealth.ProgressTracker{}, 0
+	j.progress = hosthealth.ProgressTracker{}
+	j.overloadReports = 0
 }
 
 // recordFailure records a health check that has failed or is late. working is as in [lease.ObservationFailed].
@@ -75,7 +79,8 @@ func (j *hostJudge) recordFailure(working bool, now lease.Instant) {
 	if now.Sub(j.overloadedAt) >= overloadResetDelay {
 		j.overloadReports = 0
 	}
-	j.running, j.overloadedAt = true, now
+	j.running = true
+	j.overloadedAt = now
 	j.overloadReports++
 }
 
@@ -88,14 +93,16 @@ func (j *hostJudge) beginReading(now lease.Instant) (started, isFirst bool) {
 		return false, false
 	}
 	isFirst = j.readAt == 0 || since > maxReadingInterval
-	j.isReading, j.readAt = true, now
+	j.isReading = true
+	j.readAt = now
 	return true, isFirst
 }
 
 func (j *hostJudge) endReading(p hosthealth.Progress, stopped bool, now lease.Instant) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.isReading, j.readAt = false, now
+	j.isReading = false
+	j.readAt = now
 	if stopped {
 		j.forgetWorkLocked()
 		return

@@ -27,7 +27,8 @@ func (m *Monitor) awaitObservation(ctx context.Context) (lease.Observation, erro
 	if m.progress == nil {
 		return m.Observe(ctx)
 	}
-	ctx, began := m.WithTimeouts(ctx), m.o.Clock()
+	ctx = m.WithTimeouts(ctx)
+	began := m.o.Clock()
 	checking, cancel := context.WithCancelCause(ctx)
 	watched := make(chan struct{})
 	watch := time.AfterFunc(engine.ScaleTimeout(ctx, CheckTimeout), func() {

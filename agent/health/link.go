@@ -7,7 +7,8 @@ import (
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
 
-// LinkCounters selects the TCP connections between this host's database and its partner's, whichever of them has dialed.
+// LinkCounters selects the TCP connections between this host's database and its partner's, whichever of them has
+// dialed.
 type LinkCounters struct {
 	Partner              []netip.Addr
 	PartnerPort, OwnPort uint16
@@ -29,9 +30,11 @@ type LinkMeter struct {
 // Read returns the traffic since the last call. Listing sockets walks the kernel's whole table, so it does that only
 // while the host retransmits at all, and otherwise returns no traffic.
 func (m *LinkMeter) Read(h HostCounters, link LinkCounters) (sent hosthealth.Traffic) {
-	before, count := m.last, h.CountRetransmissions()
+	before := m.last
+	count := h.CountRetransmissions()
 	isQuiet := count == m.retransmissions || len(link.Partner) == 0
-	m.retransmissions, m.last = count, nil
+	m.retransmissions = count
+	m.last = nil
 	if isQuiet {
 		return sent
 	}
@@ -41,7 +44,8 @@ func (m *LinkMeter) Read(h HostCounters, link LinkCounters) (sent hosthealth.Tra
 		if !known || now.bytes < was.bytes {
 			continue
 		}
-		retransmitted, duplicates := now.retransmitted-was.retransmitted, now.duplicates-was.duplicates
+		retransmitted := now.retransmitted - was.retransmitted
+		duplicates := now.duplicates - was.duplicates
 		sent.Segments += uint64(now.segments - was.segments)
 		sent.Bytes += now.bytes - was.bytes
 		sent.Lost += uint64(retransmitted - min(duplicates, retransmitted))

@@ -130,7 +130,8 @@ func (m *Monitor) NoteHeartbeat(interval, mirrorTimeout time.Duration) {
 
 // RecordObservation saves the result of a health check, which is reported even without a pair.
 func (m *Monitor) RecordObservation(e lease.Observation) {
-	m.lastSeen, m.warnings.healthError = e, ""
+	m.lastSeen = e
+	m.warnings.healthError = ""
 	m.systemID = cmp.Or(e.SystemID, m.systemID)
 }
 

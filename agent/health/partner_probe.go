@@ -94,7 +94,11 @@ func (r *partnerProbe) setTarget(target reachTarget) {
 	if target == r.target {
 		return
 	}
-	r.target, r.proven, r.failures, r.err, r.finding = target, false, 0, nil, nil
+	r.target = target
+	r.proven = false
+	r.failures = 0
+	r.err = nil
+	r.finding = nil
 	select {
 	case r.wake <- struct{}{}:
 	default:
@@ -105,7 +109,9 @@ func (r *partnerProbe) setTarget(target reachTarget) {
 func (r *partnerProbe) currentWarnings() []lease.Warning {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	host, address, toMirror := r.target.peer.Host, r.target.peer.ServiceAddress, !r.target.primary
+	host := r.target.peer.Host
+	address := r.target.peer.ServiceAddress
+	toMirror := !r.target.primary
 	switch {
 	case r.failures < 2 && r.finding != nil:
 		return []lease.Warning{r.finding.Kind.If(toMirror).With(engine.OneLine(r.finding.Text), r.finding.Remedy)}
@@ -115,7 +121,8 @@ func (r *partnerProbe) currentWarnings() []lease.Warning {
 		return []lease.Warning{warning.ChecksPending.With(
 			fmt.Sprintf("the first connection attempt to the database of %s is still in progress", host), "")}
 	}
-	cause, remedy := engine.OneLine(r.err.Error()), "check the firewall and the listen address of "+host
+	cause := engine.OneLine(r.err.Error())
+	remedy := "check the firewall and the listen address of " + host
 	if errors.Is(r.err, context.DeadlineExceeded) {
 		remedy += ", unless it is overloaded"
 		cause = fmt.Sprintf("no answer within %v", r.target.timing.Scale(reachTimeout))
@@ -175,10 +182,13 @@ func (r *partnerProbe) probeOnce(ctx context.Context) int {
 		r.mu.Unlock()
 		return 0
 	}
-	isSameFinding := finding == r.finding || finding != nil && r.finding != nil && *finding == *r.finding
+	isSameFinding := finding == r.finding || (finding != nil && r.finding != nil && *finding == *r.finding)
 	unchanged := err == nil && r.proven && r.failures == 0 && isSameFinding
-	if r.err = err; err == nil {
-		r.proven, r.failures, r.finding = true, 0, finding
+	r.err = err
+	if err == nil {
+		r.proven = true
+		r.failures = 0
+		r.finding = finding
 	} else {
 		r.failures++
 	}

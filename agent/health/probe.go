@@ -46,8 +46,11 @@ func (p *probeCounters) count(took time.Duration) {
 	defer p.mu.Unlock()
 	p.started++
 	r := &p.reading
-	r.Requests, r.Bytes, r.PendingProbe = r.Requests+1, r.Bytes+probeSize, p.started
-	r.Busy, r.Waited = r.Busy+took, r.Waited+took
+	r.Requests = r.Requests + 1
+	r.Bytes = r.Bytes + probeSize
+	r.PendingProbe = p.started
+	r.Busy = r.Busy + took
+	r.Waited = r.Waited + took
 }
 
 func (p *probeCounters) end() {

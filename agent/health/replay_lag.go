@@ -42,7 +42,8 @@ func (l *replayLag) addResponse(says lease.PartnerMessage, sent, now lease.Insta
 			s.received = old.received
 		}
 	}
-	if l.samples = append(l.samples[:n], s); len(l.samples) > maxPrimarySamples {
+	l.samples = append(l.samples[:n], s)
+	if len(l.samples) > maxPrimarySamples {
 		l.dropDensestSample()
 	}
 }

@@ -64,7 +64,8 @@ func CheckLinks(
 		default:
 			continue // a host that is down shows in the pair's condition anyway
 		}
-		withReplica, effect := st.Replica || peer.Host != st.Peer.Host, "while the witness is unreachable"
+		withReplica := st.Replica || peer.Host != st.Peer.Host
+		effect := "while the witness is unreachable"
 		if withReplica {
 			effect = "once the replica is the mirror and the witness is unreachable"
 		}

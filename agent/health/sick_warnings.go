@@ -52,12 +52,16 @@ func describeDisk(f diskFinding, st *lease.State) lease.Warning {
 	if f.device != "" {
 		disk += " (" + f.device + ")"
 	}
-	kind, fault, remedy := warning.DiskSlow, "is slow", "repair or replace that disk"
+	kind := warning.DiskSlow
+	fault := "is slow"
+	remedy := "repair or replace that disk"
 	switch {
 	case f.state == hosthealth.DiskHung:
-		kind, fault = warning.DiskHung, "hangs"
+		kind = warning.DiskHung
+		fault = "hangs"
 	case f.isCapped:
-		fault, remedy = "is throttled by the database's cgroup", "raise the cgroup's I/O limit"
+		fault = "is throttled by the database's cgroup"
+		remedy = "raise the cgroup's I/O limit"
 	}
 	if isPrimary(st) {
 		remedy = fmt.Sprintf("move the primary with witnessctl pair switchover %s, then %s; witnessctl pair set %[1]s "+

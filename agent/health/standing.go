@@ -24,7 +24,9 @@ func (s *standingWarnings) complete(e *lease.Observation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e.Run != s.run {
-		s.run, s.last, s.wasChecked = e.Run, nil, false
+		s.run = e.Run
+		s.last = nil
+		s.wasChecked = false
 	}
 	hasFailed := e.Refused != "" || slices.ContainsFunc(e.Warnings, isFailedCheck)
 	if hasFailed || e.Role == lease.RoleNone {

@@ -62,7 +62,7 @@ func (d *stateDisk) pollWarnings(ctx context.Context) []lease.Warning {
 	list := d.dryRun.Warnings(ctx, "", spawn, d.runDryRun)
 	stalled := d.readStall()
 	stale := len(list) > 0 && list[len(list)-1].Code == warning.ChecksStale.Code
-	if stale && stalled > 0 || stalled > engine.ScaleTimeout(ctx, stateSyncTimeout) {
+	if (stale && stalled > 0) || stalled > engine.ScaleTimeout(ctx, stateSyncTimeout) {
 		return []lease.Warning{warning.StateDirHung.With(
 			"the disk of state_dir ("+d.dir+") hangs or is very slow, so this host can neither take over nor commit without "+
 				"its mirror",

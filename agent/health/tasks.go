@@ -43,7 +43,8 @@ func (m *TaskMeter) Read(h HostCounters, pid int, isInDoubt bool) (s hosthealth.
 		*m = TaskMeter{pid: pid}
 	}
 	sentinelWait := m.readSentinels(h)
-	before, idleBefore := m.all, m.idle
+	before := m.all
+	idleBefore := m.idle
 	m.all = nil
 	if !isInDoubt && sentinelWait < minSentinelWait {
 		return s

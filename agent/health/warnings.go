@@ -128,7 +128,8 @@ func engineWarnings(st engine.State) []lease.Warning {
 	for n := range list {
 		w := &list[n]
 		w.Severity = cmp.Or(w.Severity, lease.SeverityWarning)
-		w.Text, w.Remedy = engine.OneLine(w.Text), engine.OneLine(w.Remedy)
+		w.Text = engine.OneLine(w.Text)
+		w.Remedy = engine.OneLine(w.Remedy)
 	}
 	return list
 }

@@ -52,9 +52,11 @@ func Begin(epoch uint64, primary, serving bool) State {
 	s := State{Role: RoleNone}
 	switch {
 	case primary && serving:
-		s.Role, s.Found = RolePrimary, epoch
+		s.Role = RolePrimary
+		s.Found = epoch
 	case !primary && epoch > 0:
-		s.Role, s.Followed = RoleMirror, epoch
+		s.Role = RoleMirror
+		s.Followed = epoch
 	}
 	return s
 }

@@ -68,8 +68,11 @@ func buildEnv(e Event, sequence uint64, inherited func(string) (string, bool)) [
 func (r *Runner) run(ctx context.Context, h Hook, env []string) Result {
 	var output tail
 	cmd := newCommand(h.Command)
-	cmd.Env, cmd.Dir = env, "/"
-	cmd.Stdout, cmd.Stderr = &output, &output // one pipe keeps the output in order
+	cmd.Env = env
+	cmd.Dir = "/"
+	// One pipe keeps the output in order.
+	cmd.Stdout = &output
+	cmd.Stderr = &output
 	cmd.WaitDelay = pipeWait
 	if err := cmd.Start(); err != nil {
 		return Result{Detail: "not started: " + err.Error()}
@@ -114,7 +117,8 @@ func (t *tail) Write(p []byte) (int, error) {
 	defer t.mu.Unlock()
 	t.kept = append(t.kept, p[max(0, len(p)-keptOutput):]...)
 	if over := len(t.kept) - keptOutput; over > 0 || len(p) > keptOutput {
-		t.kept, t.truncated = bytes.Clone(t.kept[max(0, over):]), true
+		t.kept = bytes.Clone(t.kept[max(0, over):])
+		t.truncated = true
 	}
 	return len(p), nil
 }

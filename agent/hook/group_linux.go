@@ -56,7 +56,8 @@ func (r *Runner) waitOrKill(ctx context.Context, cmd *exec.Cmd, limit time.Durat
 	case <-r.after(limit):
 		cut = fmt.Sprintf("timed out after %v", limit)
 	case <-ctx.Done():
-		cut, wait = context.Cause(ctx).Error(), closeGrace
+		cut = context.Cause(ctx).Error()
+		wait = closeGrace
 		if errors.Is(context.Cause(ctx), errSuperseded) {
 			wait = retryGrace
 		}

@@ -194,7 +194,7 @@ func (r *Runner) matchHooks(event Event) (hooks []Hook) {
 }
 
 func (h Hook) matchesEvent(e Event) bool {
-	return (len(h.On) == 0 && e.Name != Releasing || slices.Contains(h.On, e.Name)) &&
+	return ((len(h.On) == 0 && e.Name != Releasing) || slices.Contains(h.On, e.Name)) &&
 		(len(h.Instances) == 0 || slices.Contains(h.Instances, e.Instance))
 }
 
@@ -225,7 +225,8 @@ func (r *Runner) drainQueue(q *queue) {
 			r.setRunning(q, sequence)
 			began := clock.Now()
 			result := r.run(j.ctx, h, buildEnv(j.event, sequence, r.options.Environ))
-			result.Sequence, result.Took = sequence, clock.Since(began)
+			result.Sequence = sequence
+			result.Took = clock.Since(began)
 			r.setRunning(q, 0)
 			r.finishCommand(j, h, result)
 		}
@@ -242,8 +243,11 @@ func (r *Runner) setRunning(q *queue, sequence uint64) {
 // finishCommand completes, stores and reports a result.
 func (r *Runner) finishCommand(j job, h Hook, result Result) {
 	event := j.event
-	result.Event, result.Epoch, result.Instance = event.Name, event.Epoch, event.Instance
-	result.PairID, result.Command = event.PairID, h.Command[0]
+	result.Event = event.Name
+	result.Epoch = event.Epoch
+	result.Instance = event.Instance
+	result.PairID = event.PairID
+	result.Command = h.Command[0]
 	log := r.options.Logger.With("instance", result.Instance, "event", string(result.Event), "epoch", result.Epoch,
 		"command", result.Command, "sequence", result.Sequence, "took", result.Took.Round(time.Millisecond))
 	if result.OK {
@@ -303,7 +307,9 @@ func (r *Runner) queueLocked(instance, pair string) *queue {
 		r.instances[instance] = q
 	}
 	if q.pair != pair {
-		q.pair, q.kept = pair, nil // results of a removed pair are never confirmed
+		// Results of a removed pair are never confirmed.
+		q.pair = pair
+		q.kept = nil
 	}
 	return q
 }

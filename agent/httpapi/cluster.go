@@ -42,10 +42,12 @@ type clusterPage struct {
 
 func (c Cluster) newHandler(isOK func(quorum.Status) bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
-		status, encoder := c(), protojson.MarshalOptions{UseProtoNames: true}
+		status := c()
+		encoder := protojson.MarshalOptions{UseProtoNames: true}
 		body := clusterPage{WitnessAnswers: status.WitnessAnswers}
 		var err error
-		if body.Report, err = encoder.Marshal(status.Report); err == nil && status.Answer != nil {
+		body.Report, err = encoder.Marshal(status.Report)
+		if err == nil && status.Answer != nil {
 			body.Answer, err = encoder.Marshal(status.Answer)
 		}
 		if err != nil {

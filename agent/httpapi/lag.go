@@ -16,7 +16,8 @@ const defaultMaxPeerAge = 5 * time.Second
 // lagBytes returns this mirror's replay lag behind the position that the primary's agent last reported. The lag
 // is unknown if that report is older than two leases or is for another timeline.
 func (st InstanceStatus) lagBytes(now lease.Instant) (lag uint64, known bool) {
-	mine, primary := st.Status.Engine, st.Peer
+	mine := st.Status.Engine
+	primary := st.Peer
 	fresh := defaultMaxPeerAge
 	if st.Lease > 0 {
 		fresh = 2 * st.Lease
@@ -51,7 +52,7 @@ type lagLimit struct {
 }
 
 // allowsLag reports whether a lag is within the limit in bytes. An unknown lag exceeds any limit.
-func (l lagLimit) allowsLag(lag uint64, known bool) bool { return !l.set || known && lag <= l.bytes }
+func (l lagLimit) allowsLag(lag uint64, known bool) bool { return !l.set || (known && lag <= l.bytes) }
 
 // isWithin reports whether the database replicates within the limit. A delayed replica needs a limit in time above its
 // delay. It would otherwise enter a pool of current copies whenever little is written.
@@ -78,7 +79,8 @@ func parseLimits(values []string) (limit lagLimit, err error) {
 			return lagLimit{}, err
 		}
 		if !limit.set {
-			limit.bytes, limit.set = size.bytes, true
+			limit.bytes = size.bytes
+			limit.set = true
 		}
 	}
 	return limit, nil
@@ -101,7 +103,8 @@ func parseLag(s string) (lagLimit, error) {
 			continue
 		}
 		n, _ := new(big.Int).SetString(number, 10)
-		if n.Mul(n, big.NewInt(u.bytes)); n.IsUint64() {
+		n.Mul(n, big.NewInt(u.bytes))
+		if n.IsUint64() {
 			return lagLimit{bytes: n.Uint64(), set: true}, nil
 		}
 	}

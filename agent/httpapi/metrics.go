@@ -115,7 +115,8 @@ func (m *statusMetrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m *statusMetrics) Collect(ch chan<- prometheus.Metric) {
-	snap, now := m.load(), m.clock()
+	snap := m.load()
+	now := m.clock()
 	if snap == nil {
 		return
 	}

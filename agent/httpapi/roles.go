@@ -104,7 +104,9 @@ func (r roles) newHandler(q endpoint) http.HandlerFunc {
 
 // respond answers a request, unless mayWait is set and the agent does not know the answer yet.
 func (r roles) respond(w http.ResponseWriter, req *http.Request, q endpoint, mayWait bool) (done bool) {
-	snap, now, query := r.load(), r.clock(), req.URL.Query()
+	snap := r.load()
+	now := r.clock()
+	query := req.URL.Query()
 	if snap == nil {
 		http.Error(w, "agent is starting", http.StatusServiceUnavailable)
 		return true
@@ -159,7 +161,8 @@ func writeAgentCheck(w http.ResponseWriter, up, down bool) {
 
 // serveLiveness reports to the agent's supervisor whether the loop is running.
 func (r roles) serveLiveness(w http.ResponseWriter, req *http.Request) {
-	snap, now := r.load(), r.clock()
+	snap := r.load()
+	now := r.clock()
 	if snap == nil {
 		http.Error(w, "agent is starting", http.StatusServiceUnavailable)
 		return

@@ -31,11 +31,14 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	if former.Refused != "" && e.Refused == "" {
 		s.epoch.retryAt = 0 // logins work again, so retry immediately
 	}
-	s.engine, s.engineObserved, s.vanished = e, true, former.Running && !e.Running
+	s.engine = e
+	s.engineObserved = true
+	s.vanished = former.Running && !e.Running
 	if e.Running && e.Role != RoleNone {
-		s.lastRunning, s.stopped = e, false
+		s.lastRunning = e
+		s.stopped = false
 	}
-	s.epoch.task.checked = s.epoch.task.checked || e.UpgradePending || e.Running && e.Role == RolePrimary
+	s.epoch.task.checked = s.epoch.task.checked || e.UpgradePending || (e.Running && e.Role == RolePrimary)
 	s.rows.applyObservation(&e)
 	s.trackResponsive(e)
 	s.compareWithMarks(&e, former.Running && former.Role == RolePrimary, now)
@@ -51,7 +54,8 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	}
 	s.trackContinuity(&former, &e)
 	if e.Role != RolePrimary {
-		s.epoch.proof, s.mirrorAdvancedAt = syncProof{notUntil: s.epoch.proof.notUntil}, now
+		s.epoch.proof = syncProof{notUntil: s.epoch.proof.notUntil}
+		s.mirrorAdvancedAt = now
 		s.epoch.mirrorLag = mirrorLag{}
 		return
 	}
@@ -69,13 +73,16 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	}
 	switch {
 	case e.Commits != CommitsHeld || e.Run != h.run || !e.MirrorAttached:
-		h.based, h.synced = false, false
+		h.based = false
+		h.synced = false
 	case !h.based && e.Began >= h.since:
-		h.based, h.baseline = true, e.Position
+		h.based = true
+		h.baseline = e.Position
 	}
 	if !h.synced && h.based && e.MirrorFlushed >= h.baseline {
 		// A new primary now has its mirror, so a later restart or loss gets the whole mirror timeout.
-		h.synced, s.epoch.exposeNow = true, false
+		h.synced = true
+		s.epoch.exposeNow = false
 	}
 }
 

@@ -14,7 +14,8 @@ const (
 // trackContinuity takes two consecutive observations. It does not rely on [EngineExited], which omits the stops that
 // the agent has caused.
 func (s *State) trackContinuity(former, e *Observation) {
-	c, goal := &s.data.continuity, &s.data.catchUp
+	c := &s.data.continuity
+	goal := &s.data.catchUp
 	restarted := !e.Running || e.Run != former.Run
 	if restarted {
 		*goal = siteSample{}
@@ -28,7 +29,7 @@ func (s *State) trackContinuity(former, e *Observation) {
 	}
 	// Only the witness's marks show what a reconnected mirror lacks: its epoch file may have been reverted with it.
 	hasMarkedCommits := s.haveRecord && !e.History.Lacks(s.data.marks.Acknowledged.Point)
-	caughtUp := !s.IsReplica() && hasMarkedCommits || goal.position > 0 && goal.isReachedBy(e)
+	caughtUp := (!s.IsReplica() && hasMarkedCommits) || (goal.position > 0 && goal.isReachedBy(e))
 	if caughtUp && e.Following && e.History != nil && s.op != OpFollow { // until then, the primary may be resending
 		*c = continuityStandby
 	}

@@ -60,8 +60,10 @@ func (s *State) mergeMarks(m lineage.Marks, sender Epoch, o *out) {
 	if sender > s.File.Epoch {
 		return
 	}
-	d, f := &s.data, &s.File.Data
-	if d.marks = d.marks.Merge(m); d.marks.Since > f.Since {
+	d := &s.data
+	f := &s.File.Data
+	d.marks = d.marks.Merge(m)
+	if d.marks.Since > f.Since {
 		valid := lineage.Marks{Since: d.marks.Since}.Merge(lineage.Marks{Acknowledged: f.Former}).Acknowledged
 		*f = DataFile{Since: d.marks.Since, Former: valid, LossAccepted: d.marks.Since > 1 && s.File.Primary != s.Self}
 		*d = dataState{marks: d.marks, timeline: d.timeline, continuity: d.continuity}
@@ -91,7 +93,9 @@ func (s *State) keepPromotionMark(primary string, m lineage.Marks) {
 func (s *State) addDataToEarlierSaves(o *out) {
 	for i, a := range o.actions {
 		if save, ok := a.(Save); ok && save.File.Epoch == s.File.Epoch {
-			save.File.Data, save.File.Followed = s.File.Data, s.File.Followed // an accepted loss changes both
+			// An accepted loss changes both.
+			save.File.Data = s.File.Data
+			save.File.Followed = s.File.Followed
 			o.actions[i] = save
 		}
 	}
@@ -102,8 +106,9 @@ func (s *State) addDataToEarlierSaves(o *out) {
 func (s *State) leaveEpochData(epoch Epoch, primary string) {
 	f := &s.File
 	f.Data.Keeps = f.Data.Keeps && primary != s.Self
-	if !f.Data.Keeps && (primary != f.Primary || f.Hosts != nil && epoch > f.Epoch+1) {
-		f.Data.Received, f.Data.Joined = lineage.Mark{}, false
+	if !f.Data.Keeps && (primary != f.Primary || (f.Hosts != nil && epoch > f.Epoch+1)) {
+		f.Data.Received = lineage.Mark{}
+		f.Data.Joined = false
 	}
 	if own := s.data.own; primary != s.Self && !own.IsZero() && own.Epoch == uint64(f.Epoch) {
 		s.data.continuity = continuityPrimary // it has served, so its data was the pair's
@@ -129,7 +134,8 @@ func (s *State) compareWithMarks(e *Observation, wasPrimary bool, now Instant) {
 		if d.missing && staysSynchronous && d.awaited.SameBranch(e.History.End()) {
 			d.refused = d.awaited // it was resumed from a snapshot with memory; see also checkOpenPrimary
 		}
-		d.awaited, d.awaitedAt = d.marks.Acknowledged, now
+		d.awaited = d.marks.Acknowledged
+		d.awaitedAt = now
 	}
 	d.missing = d.missing && !primary
 }
@@ -159,7 +165,8 @@ func (s *State) advanceMarks(now Instant, o *out) {
 // markAcknowledged makes the primary's mark. While a failover is possible, it covers only what the mirror has
 // confirmed. A mark that is made with a sole right is on the mirror before the pair arms again (rule R8).
 func (s *State) markAcknowledged() {
-	d, e := &s.data, &s.engine
+	d := &s.data
+	e := &s.engine
 	point := e.Confirmed
 	if e.CanceledWaits {
 		d.canceled = e.History.End()
@@ -213,7 +220,8 @@ func (s *State) noteManualPromotion(now Instant, o *out) {
 // markReceived records the branch that a standby receives. The mirror also extends the mark to its own end on that
 // branch, which has no lag. A replica must not, because it can be ahead of the mirror.
 func (s *State) markReceived(o *out) {
-	mark, received := &s.data.marks.Acknowledged, &s.File.Data.Received
+	mark := &s.data.marks.Acknowledged
+	received := &s.File.Data.Received
 	end := s.engine.History.EndOf(mark.Point)
 	// A crashed primary, or a host that has lost its file, has no mark. Until it rejoins, this one protects its commits.
 	first := received.IsZero() && !mark.IsZero()
@@ -230,9 +238,11 @@ func (s *State) markReceived(o *out) {
 // announceTimeline reserves the next timeline as soon as a promotion lies ahead. The request whose answer permits the
 // promotion (rule R10) then carries it, so the next primary skips it even if this host is never heard again.
 func (s *State) announceTimeline() {
-	d, e := &s.data, &s.engine
+	d := &s.data
+	e := &s.engine
 	// The timelines of an unrelated database with a higher series would displace the pair's for good.
-	end, mark := e.History.End(), d.marks.Acknowledged
+	end := e.History.End()
+	mark := d.marks.Acknowledged
 	if related := end.Series == mark.Series || end.Offset >= mark.Offset; related && !end.IsZero() &&
 		e.UsedTimeline > 0 {
 		d.marks = d.marks.Merge(lineage.Marks{Timeline: lineage.Timeline{Series: end.Series, Number: e.UsedTimeline}})
@@ -246,7 +256,8 @@ func (s *State) announceTimeline() {
 	case !s.isPrimary() || s.isLeaving() || mayFailOver:
 	case d.timeline != used.Number || used.Claim == 0 || e.UsedTimeline >= d.timeline:
 		used.Number++
-		d.timeline, used.Claim = used.Number, 1+uint64(crc32.ChecksumIEEE([]byte(s.Incarnation)))
+		d.timeline = used.Number
+		used.Claim = 1 + uint64(crc32.ChecksumIEEE([]byte(s.Incarnation)))
 	}
 }
 
@@ -256,7 +267,8 @@ func (s *State) addMarks(do *Do) {
 	switch do.Op {
 	case OpPromote:
 		d.attempted = d.marks.Acknowledged
-		do.Mark, do.UsedTimeline = d.attempted.Point, d.marks.Timeline.Number
+		do.Mark = d.attempted.Point
+		do.UsedTimeline = d.marks.Timeline.Number
 		if d.timeline > 0 {
 			do.UsedTimeline = d.timeline - 1
 		}
@@ -266,14 +278,16 @@ func (s *State) addMarks(do *Do) {
 			received.Point = received.WholeBranch()
 		}
 		do.Keep = [...]lineage.Point{d.marks.Acknowledged.Point, s.File.Data.Former.Point, received.Point}
-		do.Joined, do.LossAccepted = s.File.Data.Joined, s.File.Data.LossAccepted
+		do.Joined = s.File.Data.Joined
+		do.LossAccepted = s.File.Data.LossAccepted
 	default:
 	}
 }
 
 // noteDataResult records whether the engine has refused an operation over the marks.
 func (s *State) noteDataResult(e *EngineDone, o *out) {
-	d, f := &s.data, s.File.Data
+	d := &s.data
+	f := s.File.Data
 	current := s.opEpoch == s.File.Epoch // otherwise the operation's marks may be void
 	switch {
 	case e.Older:
@@ -282,10 +296,13 @@ func (s *State) noteDataResult(e *EngineDone, o *out) {
 		f.Keeps = true
 	case e.Op == OpFollow && e.Err == "":
 		if f.Keeps {
-			f.Keeps, f.Joined, f.Received = false, false, lineage.Mark{}
+			f.Keeps = false
+			f.Joined = false
+			f.Received = lineage.Mark{}
 		}
-		d.refused, f.LossAccepted = lineage.Mark{}, f.LossAccepted && !current
-		f.Joined = f.Joined || current && f.Since > 0
+		d.refused = lineage.Mark{}
+		f.LossAccepted = f.LossAccepted && !current
+		f.Joined = f.Joined || (current && f.Since > 0)
 	}
 	if f != s.File.Data {
 		s.File.Data = f
@@ -295,19 +312,21 @@ func (s *State) noteDataResult(e *EngineDone, o *out) {
 
 // lacksMark reports whether this copy is proved to lack an acknowledged commit, and is not catching up.
 func (s *State) lacksMark() bool {
-	return !s.data.refused.IsZero() || s.data.missing && !s.engine.Following
+	return !s.data.refused.IsZero() || (s.data.missing && !s.engine.Following)
 }
 
 // checkOpenPrimary handles a mark that arrives after the primary has opened, as when the witness was unreachable. A
 // primary gains nothing of other branches, so the age of the observation does not matter. If it already commits alone,
 // stopping it would save nothing; the standbys then keep their commits (rule R28).
 func (s *State) checkOpenPrimary() {
-	e, mark := &s.engine, s.data.marks.Acknowledged
+	e := &s.engine
+	mark := s.data.marks.Acknowledged
 	if e.Role != RolePrimary || e.Commits == CommitsAlone || e.History == nil || mark.SameBranch(e.History.End()) {
 		return
 	}
 	final := *e.History
-	if final.Exact = true; final.Lacks(mark.Point) && !final.LossAccepted {
+	final.Exact = true
+	if final.Lacks(mark.Point) && !final.LossAccepted {
 		s.data.refused = mark
 	}
 }
@@ -315,8 +334,9 @@ func (s *State) checkOpenPrimary() {
 // checkSeries refuses a primary whose disks went back to before a major upgrade. It lacks every commit of
 // the new version, and must not be converted again either.
 func (s *State) checkSeries() {
-	e, mark := &s.engine, s.data.marks.Acknowledged
-	if !s.isPrimary() || e.Role == RolePrimary && e.Commits == CommitsAlone {
+	e := &s.engine
+	mark := s.data.marks.Acknowledged
+	if !s.isPrimary() || (e.Role == RolePrimary && e.Commits == CommitsAlone) {
 		return // see checkOpenPrimary
 	}
 	if e.History.Predates(mark.Point) && !e.History.LossAccepted {

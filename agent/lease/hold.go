@@ -144,7 +144,7 @@ func (s *State) saveFile(o *out) {
 // trustedSole reports whether the host may act on a sole right. That requires a revision above that of every arm
 // request sent, because a delayed request could otherwise still arm the pair (rule R8).
 func (s *State) trustedSole() bool {
-	return s.haveRecord && s.epoch.right == RightSole && s.File.Revision > s.armSent || s.isOverridden()
+	return (s.haveRecord && s.epoch.right == RightSole && s.File.Revision > s.armSent) || s.isOverridden()
 }
 
 // ServeUntil reports whether this host may admit clients at now, and until when. No other code decides this.
@@ -163,14 +163,16 @@ func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
 
 // rightUntil is ServeUntil without the site lease.
 func (s *State) rightUntil(now Instant) (until Instant, endless, ok bool) {
-	if !s.isPrimary() || s.epoch.release.begun && !s.handingOver() {
+	if !s.isPrimary() || (s.epoch.release.begun && !s.handingOver()) {
 		return 0, false, false
 	}
 	if s.epoch.unmanaged {
 		return 0, true, true
 	}
 	if m := s.run.mark; m.Epoch == s.File.Epoch && (m.Endless || now < m.Until) {
-		until, endless, ok = m.Until, m.Endless, true
+		until = m.Until
+		endless = m.Endless
+		ok = true
 	}
 	// R7: a mirror that was told to promote waits until its own promise has run out.
 	if now < s.promise || !s.restartGateOpen(now) {
@@ -188,7 +190,7 @@ func (s *State) rightUntil(now Instant) (until Instant, endless, ok bool) {
 // restartGateOpen reports whether this start may act on a right: it has received a response (rule R10), and the witness
 // does not suspect it of being a copy (rule R17). A break glass waives both conditions (rule R18).
 func (s *State) restartGateOpen(now Instant) bool {
-	return s.run.gatePassed && now >= s.claim.blocked || s.isOverridden()
+	return (s.run.gatePassed && now >= s.claim.blocked) || s.isOverridden()
 }
 
 // leaseEnd returns the end of the later of the two leases.
@@ -218,7 +220,7 @@ func (s *State) updateFence(now Instant, o *out) {
 			s.renewed = r
 			o.add(r)
 		}
-	case s.allowed || s.engineObserved && s.runsAsPrimary() && s.File.Epoch > 0:
+	case s.allowed || (s.engineObserved && s.runsAsPrimary() && s.File.Epoch > 0):
 		// While the pair is forming (epoch 0), the agent leaves a serving database alone.
 		s.fenceNow("no write lease for epoch "+fmt.Sprint(s.File.Epoch), now, o)
 	}
@@ -236,8 +238,10 @@ func (s *State) fenceNow(why string, now Instant, o *out) {
 
 // resetAfterFence discards what was known about the database before it was fenced.
 func (s *State) resetAfterFence(now Instant) {
-	s.allowed, s.renewed = false, Renew{}
-	s.engine, s.lastRunning = Observation{Began: now}, Observation{}
+	s.allowed = false
+	s.renewed = Renew{}
+	s.engine = Observation{Began: now}
+	s.lastRunning = Observation{}
 	s.epoch.proof = syncProof{}
 	s.hung.resetSilence(0)
 }
@@ -342,7 +346,7 @@ func (s *State) handleForget(e Forget, o *out) {
 	// A lease that the witness has never backed may come from a partner that was reverted to before this host left.
 	unconfirmed := !s.haveRecord && s.run.mark == Mark{}
 	holdsRight := s.allowed && !s.isOverridden() && !unconfirmed
-	lacksRight := e.Superseded || !holdsRight && !e.Unmanaged
+	lacksRight := e.Superseded || (!holdsRight && !e.Unmanaged)
 	copying := s.engine.Running && s.engine.Role == RoleMirror
 	if s.File.Epoch > 0 && !copying && lacksRight {
 		// Removing the pair must not open a database that may be running as a primary without a right. A pair that

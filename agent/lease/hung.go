@@ -77,7 +77,9 @@ func (s *State) handleObservationFailed(e ObservationFailed, now Instant) {
 // resetSilence restarts the count at the time for which commits have stalled. To clients, a stall is the same as
 // no response.
 func (h *hungState) resetSilence(stalled time.Duration) {
-	h.silence, h.failing, h.silentAt = stalled, stalled, 0
+	h.silence = stalled
+	h.failing = stalled
+	h.silentAt = 0
 	if stalled < minStallTimeout {
 		h.failing = 0 // the database may only be slow, even if the next check fails
 	}
@@ -99,12 +101,16 @@ func (s *State) expireCrashes(e Observation) {
 	switch {
 	case h.crashes == 0 || !e.Running:
 	case h.upRun != e.Run:
-		h.upRun, h.upAt = e.Run, e.Began
+		h.upRun = e.Run
+		h.upAt = e.Began
 	case e.Began.Sub(h.upAt) > crashResetDelay:
 		if s.complaint == h.complaint {
 			s.complaint = ""
 		}
-		h.crashes, h.upRun, h.upAt, h.complaint = 0, "", 0, ""
+		h.crashes = 0
+		h.upRun = ""
+		h.upAt = 0
+		h.complaint = ""
 	}
 }
 
@@ -125,7 +131,7 @@ func (s *State) considerRestart(now Instant, o *out) {
 	if s.hung.silence < s.restartTimeout() || !s.managesDatabase() || stopping {
 		return
 	}
-	if s.restartEndsReads() || s.mayHang(s.health.Disk) || !s.restartableMirror(now) && !s.restartablePrimary(now) {
+	if s.restartEndsReads() || s.mayHang(s.health.Disk) || (!s.restartableMirror(now) && !s.restartablePrimary(now)) {
 		return
 	}
 	why := fmt.Sprintf("the database has not answered for %v; restarting it", s.hung.silence.Round(time.Second))

@@ -26,8 +26,12 @@ func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
 
 // acceptedByWitness notes that the witness has answered this incarnation.
 func (s *State) acceptedByWitness(e WitnessResponse) {
-	s.claim.established, s.claim.refusedAt, s.claim.blocked = true, 0, 0
-	s.peer.named, s.peer.namedAt, s.claim.challenge = e.PartnerIncarnation, e.Sent, e.Challenge
+	s.claim.established = true
+	s.claim.refusedAt = 0
+	s.claim.blocked = 0
+	s.peer.named = e.PartnerIncarnation
+	s.peer.namedAt = e.Sent
+	s.claim.challenge = e.Challenge
 }
 
 // handleContested handles the witness's refusal of this incarnation.
@@ -62,7 +66,8 @@ func (s *State) checkIfCopy(e Contested, now Instant, o *out) {
 		return
 	}
 	s.File.Duplicate = true
-	s.epoch.release, s.epoch.request = release{}, RequestNone
+	s.epoch.release = release{}
+	s.epoch.request = RequestNone
 	s.saveFile(o)
 	o.note(true, "%s", DuplicateMessage)
 }
@@ -117,7 +122,7 @@ func (s *State) partnerIncumbent(now Instant) string {
 
 // FromPartner reports whether a message comes from the partner's incumbent, and not from a copy of that host.
 func (s *State) FromPartner(msg PartnerMessage, now Instant) bool {
-	if msg.Refused == RefusedDuplicate || msg.Contested && msg.Incarnation != s.peer.incarnation {
+	if msg.Refused == RefusedDuplicate || (msg.Contested && msg.Incarnation != s.peer.incarnation) {
 		return false
 	}
 	return sameIncarnation(s.partnerIncumbent(now), msg.Incarnation)

@@ -34,14 +34,18 @@ func (l *LagTracker) AddSample(e *Observation, interval time.Duration) (age time
 	}
 	if e.Role != RolePrimary || e.Position == 0 {
 		if e.Role != RoleNone {
-			l.role, l.samples, l.aloneUntil, l.wasAlone = e.Role, nil, 0, false
+			l.role = e.Role
+			l.samples = nil
+			l.aloneUntil = 0
+			l.wasAlone = false
 		}
 		return 0, false
 	}
 	if e.Timeline != l.timeline || len(l.samples) == 0 {
 		// A newly promoted mirror has nothing yet that its former primary lacks.
-		l.sure = l.role == RoleMirror || l.sure && len(l.samples) > 0
-		l.timeline, l.samples = e.Timeline, nil
+		l.sure = l.role == RoleMirror || (l.sure && len(l.samples) > 0)
+		l.timeline = e.Timeline
+		l.samples = nil
 	}
 	l.role = e.Role
 	if n := len(l.samples); n > 0 && e.Position == l.samples[n-1].end {

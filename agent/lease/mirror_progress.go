@@ -83,7 +83,8 @@ func (s *State) mirrorLost() bool { return s.mirrorOverdue() >= 0 }
 // explainMirrorLoss returns the cause of the exposure when mirrorLost holds.
 func (s *State) explainMirrorLoss() string {
 	const precision = 100 * time.Millisecond
-	silent, withheld := s.mirrorSilence() >= s.File.Timing.MirrorTimeout, s.engine.AnswersWithheld && s.mirrorLags()
+	silent := s.mirrorSilence() >= s.File.Timing.MirrorTimeout
+	withheld := s.engine.AnswersWithheld && s.mirrorLags()
 	if silent && !withheld {
 		return fmt.Sprintf("mirror has confirmed nothing for %v", s.mirrorSilence().Round(precision))
 	}

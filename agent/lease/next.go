@@ -11,7 +11,8 @@ func (s *State) Next(now Instant) Instant {
 	if !s.Known {
 		return Never
 	}
-	lease, next := s.File.Timing.Lease, Never
+	lease := s.File.Timing.Lease
+	next := Never
 	for _, at := range [...]Instant{
 		s.run.mark.Until, s.promise, s.epoch.witnessLease, s.epoch.partnerLease, s.leaseEnd().Add(-s.File.Timing.Heartbeat),
 		s.nextShutdownDeadline(now), s.epoch.crashWaitUntil, s.partnerLeaseOverdue(),

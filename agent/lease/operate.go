@@ -42,7 +42,7 @@ func (s *State) driveEngine(now Instant, o *out) {
 	if op == s.failedOp && now < s.epoch.retryAt && op != OpHandOver { // considerRelease delays only a switchover
 		op = OpNone
 	}
-	if op == s.op || s.op != OpNone && !s.mayPreempt(op) {
+	if op == s.op || (s.op != OpNone && !s.mayPreempt(op)) {
 		return
 	}
 	s.opBegan = now
@@ -57,7 +57,7 @@ func (s *State) mayLetGo() bool {
 
 // isHealthy reports whether the database is serving as the primary or replicating as the mirror.
 func (s *State) isHealthy(now Instant) bool {
-	return s.isServing(now) || s.File.Primary != s.Self && s.isFollowing() && !s.foreign
+	return s.isServing(now) || (s.File.Primary != s.Self && s.isFollowing() && !s.foreign)
 }
 
 func (s *State) startOp(op Op, o *out) {
@@ -89,7 +89,9 @@ func (s *State) startOp(op Op, o *out) {
 		do.Verify = s.engine.Role == RoleMirror && !s.File.Data.Joined
 	}
 	s.addMarks(&do)
-	s.opEpoch, s.opKeepsReleased, s.opAsync = s.File.Epoch, do.KeepReleased, do.Async
+	s.opEpoch = s.File.Epoch
+	s.opKeepsReleased = do.KeepReleased
+	s.opAsync = do.Async
 	o.add(do)
 }
 
@@ -103,7 +105,7 @@ func (s *State) mayPreempt(op Op) bool {
 	case OpReleaseCommits:
 		return s.op == OpHold
 	case OpNone:
-		return s.op == OpPromote && !s.allowed || s.leftAlone()
+		return (s.op == OpPromote && !s.allowed) || s.leftAlone()
 	default:
 		return false
 	}
@@ -228,12 +230,15 @@ func (s *State) handleEngineExited(e EngineExited, now Instant, o *out) {
 	if was.Role == RoleNone && e.Run != "" && e.Run == s.lastRunning.Run {
 		was = s.lastRunning // an observation of the dying process arrived before this event
 	}
-	s.engine, s.lastRunning, s.vanished = Observation{Began: now}, Observation{}, false
+	s.engine = Observation{Began: now}
+	s.lastRunning = Observation{}
+	s.vanished = false
 	if !s.Known {
 		return
 	}
 	o.note(true, "database process ended: %s", e.Reason)
-	if s.stopped = e.Stopped; s.leftAlone() {
+	s.stopped = e.Stopped
+	if s.leftAlone() {
 		o.note(true, "leaving the database stopped: it was stopped manually, and the pair is paused")
 		e.Soon = false
 	}
@@ -268,7 +273,8 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 		return // the operation was canceled
 	}
 	s.shutdownOpDone(e, now)
-	if s.op = OpNone; e.Op == OpPromote {
+	s.op = OpNone
+	if e.Op == OpPromote {
 		s.hung.resetSilence(0)
 	}
 	if e.Cut {
@@ -282,24 +288,33 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 		s.handleOpFailure(e, now, o)
 		return
 	}
-	s.complaint, s.foreign, s.epoch.retryAt, s.backoff = "", false, 0, backoff{}
+	s.complaint = ""
+	s.foreign = false
+	s.epoch.retryAt = 0
+	s.backoff = backoff{}
 	switch e.Op {
 	case OpNone, OpTask:
 	case OpPromote:
-		s.run.prepared, s.epoch.failures = e.Engine.Run, 0
+		s.run.prepared = e.Engine.Run
+		s.epoch.failures = 0
 		s.prepareAgain = s.opKeepsReleased && s.strict // the pair has become strict meanwhile
 	case OpHold:
 		p := &s.epoch.proof
-		p.run, p.since, p.based, p.synced = e.Engine.Run, e.Engine.Began, false, false
+		p.run = e.Engine.Run
+		p.since = e.Engine.Began
+		p.based = false
+		p.synced = false
 		s.asyncRun = ""
 	case OpReleaseCommits:
-		s.epoch.proof, s.asyncRun = syncProof{}, e.Engine.Run
+		s.epoch.proof = syncProof{}
+		s.asyncRun = e.Engine.Run
 		if s.epoch.holdTried { // so that a flapping mirror cannot keep stalling commits
 			s.epoch.proof.notUntil = now.Add(s.File.Timing.MirrorTimeout)
 		}
 	case OpFollow:
-		if s.File.Hosts == nil && !s.opAsync || s.opEpoch == s.File.Epoch { // otherwise the role may have changed
-			s.followedEpoch, s.primaryRebooted = s.File.Epoch, false
+		if (s.File.Hosts == nil && !s.opAsync) || s.opEpoch == s.File.Epoch { // otherwise the role may have changed
+			s.followedEpoch = s.File.Epoch
+			s.primaryRebooted = false
 		}
 	case OpLetGo:
 		s.epoch.unmanaged = true
@@ -323,7 +338,8 @@ func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {
 	s.backoff = s.backoff.addFailure(e.Op, s.File, e.Err)
 	wait := s.backoff.nextDelay(now.Sub(s.opBegan))
 	s.failedOp, s.epoch.retryAt = e.Op, now.Add(wait)
-	if s.foreign = e.Foreign; s.foreign {
+	s.foreign = e.Foreign
+	if s.foreign {
 		s.foreignID = s.engine.SystemID
 	}
 	s.complaint = e.failureText()

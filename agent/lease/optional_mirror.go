@@ -47,7 +47,7 @@ func (s *State) mirrorLeaves(now Instant) string {
 // mirrorOptional reports whether commits are released because the mirror leaves, and stay so.
 func (s *State) mirrorOptional(now Instant) bool {
 	e := &s.engine
-	released := e.Commits == CommitsAlone || e.Refused != "" && s.asyncRun == e.Run
+	released := e.Commits == CommitsAlone || (e.Refused != "" && s.asyncRun == e.Run)
 	staysReleased := s.mirrorLeaves(now) != "" && s.trustedSole() && s.op == OpNone
 	return released && staysReleased && s.isServing(now)
 }

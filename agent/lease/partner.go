@@ -16,7 +16,8 @@ func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if s.File.Duplicate || !s.FromPartner(msg, now) {
 		return
 	}
-	if s.applyPartnerMessage(msg, now, o); e.Host != s.File.Peer.Host {
+	s.applyPartnerMessage(msg, now, o)
+	if e.Host != s.File.Peer.Host {
 		return // its epoch gave this host another partner
 	}
 	if msg.Incarnation != "" { // A refusal names none, and may come from the boot that would be taken for a copy.
@@ -38,7 +39,8 @@ func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 
 // handlePartnerRequest answers the partner's heartbeat, and grants a lease if the rules allow.
 func (s *State) handlePartnerRequest(e PartnerRequest, now Instant, o *out) {
-	if s.learnFromThirdHost(e.Host, e.Says, now, o); s.isThirdHost(e.Host) {
+	s.learnFromThirdHost(e.Host, e.Says, now, o)
+	if s.isThirdHost(e.Host) {
 		o.add(ReplyPartner{Says: s.buildReply()})
 		return
 	}
@@ -91,26 +93,34 @@ func (s *State) leaseRefusal(e PartnerRequest) string {
 
 // applyPartnerMessage processes the fields that requests and responses have in common.
 func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
-	s.peer.seen, s.peer.met = now, true
+	s.peer.seen = now
+	s.peer.met = true
 	if msg.Incarnation != "" {
-		s.peer.recent, s.peer.recentAt = msg.Incarnation, now
+		s.peer.recent = msg.Incarnation
+		s.peer.recentAt = now
 	}
 	if msg.Incarnation != s.peer.incarnation {
 		if s.IsReplica() && s.peer.incarnation != "" {
 			// R19: the primary may have booted from a disk that is behind this copy.
-			s.followedEpoch, s.opEpoch, s.primaryRebooted = 0, 0, true
+			s.followedEpoch = 0
+			s.opEpoch = 0
+			s.primaryRebooted = true
 		}
 		s.formerPromise = s.promise
-		s.peer.incarnation, s.peer.aliveAt = msg.Incarnation, 0
+		s.peer.incarnation = msg.Incarnation
+		s.peer.aliveAt = 0
 	}
 	if msg.Engine.Role == RolePrimary && s.peer.role != RolePrimary && s.failedOp == OpFollow {
 		s.epoch.retryAt = 0 // OpFollow was waiting for a primary
 	}
-	s.peer.role, s.peer.promotable, s.peer.epoch = msg.Engine.Role, msg.Engine.Promotable, msg.Epoch
+	s.peer.role = msg.Engine.Role
+	s.peer.promotable = msg.Engine.Promotable
+	s.peer.epoch = msg.Epoch
 	s.peer.notReady = slices.ContainsFunc(msg.Engine.Warnings, failsPromotion)
 	s.peer.damaged = slices.ContainsFunc(msg.Engine.Warnings, func(w Warning) bool { return w.Code == "standby_damaged" })
 	s.peer.knownLoss = updateKnownLoss(s.peer.knownLoss, &msg.Engine, RoleMirror)
-	s.peer.plans, s.peer.health = plansOf(msg), msg.Health
+	s.peer.plans = plansOf(msg)
+	s.peer.health = msg.Health
 	s.notePartnerDisk(msg.Health.Disk, now)
 	if msg.Engine.Following {
 		s.peer.followsAt = now
@@ -120,7 +130,8 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	}
 	from := s.File.Peer.Host
 	s.learnEpoch(from, msg, now, o)
-	if s.mergeMarks(msg.Marks, msg.Epoch, o); from != s.File.Peer.Host {
+	s.mergeMarks(msg.Marks, msg.Epoch, o)
+	if from != s.File.Peer.Host {
 		return
 	}
 	s.notePrimaryPosition(msg)
@@ -133,7 +144,9 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 		if s.epoch.order == OrderNone {
 			o.note(true, "the partner relays an operator's request to step down from epoch %d", msg.ReleaseAsked)
 		}
-		s.epoch.order, s.epoch.orderEpoch, s.epoch.orderAt = OrderRelease, msg.ReleaseAsked, now
+		s.epoch.order = OrderRelease
+		s.epoch.orderEpoch = msg.ReleaseAsked
+		s.epoch.orderAt = now
 	}
 }
 
@@ -194,7 +207,8 @@ func (s *State) buildPartnerMessage() PartnerMessage {
 // buildReply returns this host's state without its own requests.
 func (s *State) buildReply() PartnerMessage {
 	reply := s.buildPartnerMessage()
-	reply.AskLease, reply.AskSiteLease = false, ""
+	reply.AskLease = false
+	reply.AskSiteLease = ""
 	return reply
 }
 
@@ -202,7 +216,7 @@ func (s *State) buildReply() PartnerMessage {
 // epoch otherwise leaves the pair without a primary. If this start has had no contact with the partner, the
 // witness decides.
 func (s *State) partnerCanTakeOver(now Instant) bool {
-	return !s.peer.met || s.partnerReachable(now) && s.peer.promotable
+	return !s.peer.met || (s.partnerReachable(now) && s.peer.promotable)
 }
 
 // partnerIsReady reports whether a promotion of the partner is known to work. Only that justifies stopping a database

@@ -11,7 +11,9 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	if e.Sent >= s.termSent {
 		s.acceptedByWitness(e)
 		s.revisionUnsaved = false
-		s.TermHeard, s.termSent, s.reportInterval = e.Term, e.Sent, e.ReportInterval
+		s.TermHeard = e.Term
+		s.termSent = e.Sent
+		s.reportInterval = e.ReportInterval
 	}
 	if s.Known && e.Epoch < s.File.Epoch {
 		// The response is outdated: the partner has already announced a later epoch.
@@ -29,7 +31,8 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 		s.applyRecord(e, now, o)
 	}
 	s.mergeMarks(e.Marks, e.Epoch, o)
-	s.haveRecord, s.witnessAnswered = true, true
+	s.haveRecord = true
+	s.witnessAnswered = true
 	if e.Released == s.File.Epoch && s.isPrimary() {
 		s.recoverLostRelease(o)
 	}
@@ -63,7 +66,8 @@ func (s State) NextRevision(e WitnessResponse, now Instant) (File, bool) {
 // handleWitnessLease stores the challenge, and extends the lease of a primary that serves. It opens nothing, because
 // the rest of the response may have been an order to step down.
 func (s *State) handleWitnessLease(e WitnessLease, now Instant) {
-	s.revisionUnsaved, s.unsavedRight = true, e.Right
+	s.revisionUnsaved = true
+	s.unsavedRight = e.Right
 	if e.Sent >= s.termSent {
 		s.claim.challenge = e.Challenge
 	}
@@ -77,7 +81,8 @@ func (s *State) handleWitnessLease(e WitnessLease, now Instant) {
 func (s *State) enterRecordedEpoch(e WitnessResponse, now Instant, o *out) {
 	// A primary that only gets another mirror keeps serving, so that no client is cut off.
 	onlyMirrorChanges := e.Epoch == s.File.Epoch+1 && e.Primary == s.Self && e.Right == RightSole
-	prepared, keepsServing := s.run.prepared, onlyMirrorChanges && s.isServing(now) && !s.epoch.release.begun
+	prepared := s.run.prepared
+	keepsServing := onlyMirrorChanges && s.isServing(now) && !s.epoch.release.begun
 	if e.Hosts != nil {
 		s.File.Hosts = s.File.Hosts.updated(e.Hosts)
 	}
@@ -89,14 +94,15 @@ func (s *State) enterRecordedEpoch(e WitnessResponse, now Instant, o *out) {
 		s.acceptedByWitness(e) // again, for the new partner
 	}
 	if keepsServing {
-		s.run.prepared, s.prepareAgain = prepared, true
+		s.run.prepared = prepared
+		s.prepareAgain = true
 	}
 }
 
 // handleFirstResponse applies rule R8 to a new start: the previous start may have sent an arm request at the
 // first revision received. That is impossible if the epoch file shows a pair that is still forming.
 func (s *State) handleFirstResponse(e WitnessResponse) {
-	if neverArmed := s.Known && s.File.Epoch == 0 || e.Epoch == 0; !neverArmed {
+	if neverArmed := (s.Known && s.File.Epoch == 0) || e.Epoch == 0; !neverArmed {
 		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
 	}
 	s.extendAssumedPromise(e.Longest)
@@ -123,13 +129,19 @@ func (s *State) extendAssumedPromise(longest time.Duration) {
 // applyRecord copies the record into the state, and saves the epoch file before anything acts on it.
 func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	f := s.File
-	f.Name, f.Revision, f.Longest, f.Timing = e.Name, e.Revision, e.Longest, e.Timing
+	f.Name = e.Name
+	f.Revision = e.Revision
+	f.Longest = e.Longest
+	f.Timing = e.Timing
 	if s.promise.Sub(now) > e.Longest {
 		f.Longest = max(f.Longest, s.File.Longest) // R7: a reverted host may have granted a lease of an earlier policy
 	}
 	if e.Peer.Host != "" {
 		if e.Peer.Host != f.Peer.Host {
-			s.peer.incarnation, s.peer.recent, s.peer.aliveAt = "", "", 0 // these belonged to the former mirror
+			// These belonged to the former mirror.
+			s.peer.incarnation = ""
+			s.peer.recent = ""
+			s.peer.aliveAt = 0
 		}
 		f.Peer = e.Peer
 	}
@@ -140,24 +152,33 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 		f.Followed = 0
 	}
 	if f.Epoch == e.Epoch {
-		f.Primary, f.Mirror = e.Primary, e.Mirror
+		f.Primary = e.Primary
+		f.Mirror = e.Mirror
 	}
 	if s.File.delayOf(s.Self) != f.delayOf(s.Self) {
-		s.followedEpoch, s.opEpoch = 0, 0 // the next OpFollow applies it
+		// The next OpFollow applies it.
+		s.followedEpoch = 0
+		s.opEpoch = 0
 		if s.op == OpFollow && s.engine.Running && s.File.delayOf(s.Self) > 0 {
 			s.cancelOp(o) // it may be waiting for as long as the former delay
 		}
 	}
-	if e.Strict && (!s.strict || s.epoch.order == OrderUnmanage && e.Ask != OrderUnmanage) {
+	if e.Strict && (!s.strict || (s.epoch.order == OrderUnmanage && e.Ask != OrderUnmanage)) {
 		s.prepareAgain = true // commits may be released, and OpHold needs a mirror
 	}
-	s.strict, s.leaveSick, s.mirrorLagTimeout = e.Strict, e.LeaveSick, e.MirrorLagTimeout
+	s.strict = e.Strict
+	s.leaveSick = e.LeaveSick
+	s.mirrorLagTimeout = e.MirrorLagTimeout
 	if f != s.File || !s.Known {
 		s.File = f
 		s.saveFile(o)
 	}
-	s.automatic, s.epoch.right, s.epoch.restart = e.Automatic, e.Right, e.Restart
-	s.epoch.order, s.epoch.orderEpoch, s.epoch.orderAt = e.Ask, e.AskEpoch, e.Sent
+	s.automatic = e.Automatic
+	s.epoch.right = e.Right
+	s.epoch.restart = e.Restart
+	s.epoch.order = e.Ask
+	s.epoch.orderEpoch = e.AskEpoch
+	s.epoch.orderAt = e.Sent
 	s.epoch.localData = e.LocalData
 	s.applyTask(e.Task, o)
 	if e.Sent >= s.termSent { // a drain does not change the revision
@@ -182,13 +203,20 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 		s.assignRoles(epoch, primary, mirror, o)
 	}
 	if s.Known { // every epoch begins without a site standby
-		s.File.Site, s.site = SiteFile{Limit: s.File.Site.Limit}, siteState{promise: s.site.promise}
+		s.File.Site = SiteFile{Limit: s.File.Site.Limit}
+		s.site = siteState{promise: s.site.promise}
 	}
 	s.leaveEpochData(epoch, primary)
-	s.File.Epoch, s.File.Primary, s.File.Mirror, s.File.Override = epoch, primary, mirror, override
+	s.File.Epoch = epoch
+	s.File.Primary = primary
+	s.File.Mirror = mirror
+	s.File.Override = override
 	s.saveFile(o)
 	s.epoch = epochState{}
-	s.run.mark, s.run.prepared, s.hung.crashes = Mark{}, "", 0 // the run may go on, but these concern its former role
+	// The run may go on, but these concern its former role.
+	s.run.mark = Mark{}
+	s.run.prepared = ""
+	s.hung.crashes = 0
 	if s.isOverridden() {
 		s.epoch.right = RightSole
 	}
@@ -198,7 +226,8 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 	}
 	if primary == s.Self && epoch > 0 {
 		// R8: a new primary exposes at once, before it commits alone.
-		s.epoch.exposeNow, s.mirrorAdvancedAt = true, now
+		s.epoch.exposeNow = true
+		s.mirrorAdvancedAt = now
 		o.note(false, "this host is primary of epoch %d", epoch)
 		return
 	}
@@ -218,7 +247,8 @@ func (s *State) passRestartGate(sent Instant) {
 // notePartnerRelease records that the partner has released an epoch, in which it then gets no more leases.
 func (s *State) notePartnerRelease(epoch Epoch, everything bool) {
 	if epoch > s.partnerReleased {
-		s.partnerReleased, s.partnerReleasedAll = epoch, false
+		s.partnerReleased = epoch
+		s.partnerReleasedAll = false
 	}
 	if epoch == s.partnerReleased {
 		s.partnerReleasedAll = s.partnerReleasedAll || everything

@@ -29,7 +29,8 @@ func (s *State) considerRelease(now Instant, o *out) {
 		s.finishRelease(now, o)
 		return
 	}
-	if s.considerCrashRelease(now, o); s.epoch.release.begun {
+	s.considerCrashRelease(now, o)
+	if s.epoch.release.begun {
 		return
 	}
 	s.checkOpenPrimary()
@@ -37,8 +38,9 @@ func (s *State) considerRelease(now Instant, o *out) {
 	current := s.epoch.orderEpoch == s.File.Epoch && now.Sub(s.epoch.orderAt) <= s.File.Timing.Lease
 	asked := current && s.epoch.order.stepsDown()
 	s.epoch.release.lostTarget = s.epoch.release.lostTarget && s.epoch.order == OrderHandOver
-	silent, takes := s.hung.failing, s.partnerCanTakeOver(now)
-	keepsCrashing := s.hung.crashes >= promoteAttempts && takes || s.hung.crashes >= maxPromoteAttempts
+	silent := s.hung.failing
+	takes := s.partnerCanTakeOver(now)
+	keepsCrashing := (s.hung.crashes >= promoteAttempts && takes) || s.hung.crashes >= maxPromoteAttempts
 	yields := s.reasonToYield(now)
 	switch {
 	case asked && (s.skipsHandOver(now) || s.hasNothingToHandOver(now)):
@@ -108,7 +110,7 @@ func (s *State) promotionIsHopeless(now Instant) bool {
 	if s.engine.Running && s.engine.Role != RoleNone {
 		return s.epoch.failures >= promoteAttempts && s.peer.met && s.partnerCanTakeOver(now)
 	}
-	return s.epoch.failures >= promoteAttempts && s.partnerCanTakeOver(now) || s.epoch.failures >= maxPromoteAttempts
+	return (s.epoch.failures >= promoteAttempts && s.partnerCanTakeOver(now)) || s.epoch.failures >= maxPromoteAttempts
 }
 
 // hasWitnessLease reports whether the witness can be expected to act on a release now. If it cannot, serving on
@@ -133,9 +135,11 @@ func (s *State) wantsLease() bool {
 func (s *State) recoverLostRelease(o *out) {
 	o.note(true, "the witness reports that this host released epoch %d, but the epoch file has no record of that",
 		s.File.Epoch)
-	s.File.Released, s.File.ReleasedEverything = s.File.Epoch, false
+	s.File.Released = s.File.Epoch
+	s.File.ReleasedEverything = false
 	s.epoch.release = release{}
-	s.epoch.witnessLease, s.epoch.partnerLease = 0, 0
+	s.epoch.witnessLease = 0
+	s.epoch.partnerLease = 0
 	s.saveFile(o)
 }
 
@@ -169,9 +173,11 @@ func (s *State) finishRelease(now Instant, o *out) {
 	if !s.epoch.release.stopped {
 		return
 	}
-	s.File.Released, s.File.ReleasedEverything = s.File.Epoch, s.epoch.release.everything
+	s.File.Released = s.File.Epoch
+	s.File.ReleasedEverything = s.epoch.release.everything
 	s.epoch.release = release{}
-	s.epoch.witnessLease, s.epoch.partnerLease = 0, 0
+	s.epoch.witnessLease = 0
+	s.epoch.partnerLease = 0
 	s.saveFile(o)
 	o.note(true, "epoch %d released", s.File.Epoch)
 }
@@ -214,7 +220,8 @@ func (s *State) targetIsMissing() bool {
 // handleHandOverProgress records whether the running handover has begun to stop the database.
 func (s *State) handleHandOverProgress(e HandOverProgress) {
 	if s.epoch.release.begun && s.op == OpHandOver && s.opID == e.ID {
-		if s.epoch.release.prepares = e.ID; e.Over {
+		s.epoch.release.prepares = e.ID
+		if e.Over {
 			s.epoch.release.prepares = 0
 		}
 	}

@@ -99,7 +99,8 @@ func (s *State) isThirdHost(name string) bool {
 func (s *State) learnFromThirdHost(from string, msg PartnerMessage, now Instant, o *out) {
 	if s.Known && !s.File.Duplicate && s.isThirdHost(from) && !msg.Contested {
 		if h, _ := s.File.Hosts.Find(from); h.Spare {
-			s.spareHost, s.spareSeen = from, now
+			s.spareHost = from
+			s.spareSeen = now
 		}
 		s.learnEpoch(from, msg, now, o)
 		s.mergeMarks(msg.Marks, msg.Epoch, o)
@@ -109,7 +110,7 @@ func (s *State) learnFromThirdHost(from string, msg PartnerMessage, now Instant,
 // assignRoles updates what depends on the roles, before the file takes those of a new epoch.
 func (s *State) assignRoles(epoch Epoch, primary, mirror string, o *out) {
 	f := &s.File
-	if primary == s.Self || primary == f.Primary && epoch == f.Epoch+1 && f.Followed == f.Epoch {
+	if primary == s.Self || (primary == f.Primary && epoch == f.Epoch+1 && f.Followed == f.Epoch) {
 		f.Followed = epoch // no other primary can have written in between
 	}
 	s.foreign = s.foreign && primary == f.Primary // another primary may have the same database
@@ -120,7 +121,7 @@ func (s *State) assignRoles(epoch Epoch, primary, mirror string, o *out) {
 	if primary == s.Self {
 		partner = mirror
 	}
-	if partner != f.Peer.Host || s.IsReplica() && !s.witnessAnswered {
+	if partner != f.Peer.Host || (s.IsReplica() && !s.witnessAnswered) {
 		s.peer = peerState{} // a primary does not check its replicas' incarnations, so its answers proved nothing
 	}
 	h, _ := f.Hosts.Find(partner)
@@ -171,5 +172,5 @@ func (s State) Answered() State { s.witnessAnswered = true; return s }
 // partnerMayOpen is rule R22. While both hosts were off, an operator may have promoted a replica, and neither knows.
 // So after a boot only the witness opens a pair of which either host knows that it has replicas.
 func (s *State) partnerMayOpen(msg PartnerMessage) bool {
-	return s.witnessAnswered || s.File.Hosts == nil && msg.Mirror == ""
+	return s.witnessAnswered || (s.File.Hosts == nil && msg.Mirror == "")
 }

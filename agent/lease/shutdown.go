@@ -85,7 +85,7 @@ func (s *State) considerShutdown(now Instant, o *out) {
 		return
 	}
 	d.noHandOver = d.noHandOver || now.Sub(d.since) >= ShutdownHandOverTimeout
-	if d.stopping || s.epoch.release.begun || now.Sub(d.since) < ShutdownWaitTimeout && s.waitsBeforeStop(now) {
+	if d.stopping || s.epoch.release.begun || (now.Sub(d.since) < ShutdownWaitTimeout && s.waitsBeforeStop(now)) {
 		return
 	}
 	d.stopping = true
@@ -110,7 +110,7 @@ func (s *State) waitsBeforeStop(now Instant) bool {
 	switch {
 	case !s.isPrimary():
 		// An interrupted rewind would cost a clone.
-		return s.op == OpFollow || s.File.Primary != s.Self && s.primaryNeedsMirror(now)
+		return s.op == OpFollow || (s.File.Primary != s.Self && s.primaryNeedsMirror(now))
 	case !s.haveRecord || !s.engineObserved || s.op == OpPromote:
 		return true
 	case !s.isServing(now):
@@ -166,7 +166,8 @@ func (s *State) shutdownOpDone(e EngineDone, now Instant) {
 	case d.begun && e.Op == OpHandOver:
 		d.noHandOver = true
 	case d.stopping && e.Op == OpStop && e.Err == "" && !e.Cut:
-		d.stopped, d.stoppedAt = true, now
+		d.stopped = true
+		d.stoppedAt = now
 	}
 }
 
@@ -186,10 +187,12 @@ func (s *State) reportedEngine() Observation {
 		e.Commits = CommitsUnknown // they may still wait for a former mirror, which proves nothing about this one
 	}
 	if e.Promotable && s.stateDiskHangs() {
-		e.Promotable, e.NotPromotable = false, stateDiskMessage
+		e.Promotable = false
+		e.NotPromotable = stateDiskMessage
 	}
 	if s.shutdown.begun {
-		e.Promotable, e.NotPromotable = false, "its host is shutting down"
+		e.Promotable = false
+		e.NotPromotable = "its host is shutting down"
 	}
 	return e
 }

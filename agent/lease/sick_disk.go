@@ -27,7 +27,7 @@ func (s *State) diskHangs() bool { return s.health.Disk == hosthealth.DiskHung }
 // mayHang reports whether a host's disk hangs, or may be found to within seconds. A database that is killed there
 // cannot start again, whereas one that keeps running resumes when the disk returns.
 func (s *State) mayHang(disk hosthealth.Disk) bool {
-	return disk == hosthealth.DiskHung || disk == hosthealth.DiskSuspect && s.hung.failing <= suspectDiskTimeout
+	return disk == hosthealth.DiskHung || (disk == hosthealth.DiskSuspect && s.hung.failing <= suspectDiskTimeout)
 }
 
 // mayBeExposed reports whether a record that is still being saved may have ended the arming.
@@ -64,7 +64,7 @@ func (s *State) reasonToYield(now Instant) string {
 // synchronous_commit = off. Any failed check counts, except those that a slow disk makes fail.
 func (s *State) mirrorMayLackCommits() bool {
 	return s.lastRunning.Role != RolePrimary || slices.ContainsFunc(s.lastRunning.Warnings, func(w Warning) bool {
-		return protocol.IsUnconfirmed(w.Code) || w.NotReady && !protocol.IsDiskSymptom(w.Code)
+		return protocol.IsUnconfirmed(w.Code) || (w.NotReady && !protocol.IsDiskSymptom(w.Code))
 	})
 }
 
@@ -102,7 +102,9 @@ func (s *State) considerSkippingHandOver(now Instant, o *out) {
 func (s *State) acceptUnsavedOrder(e WitnessLease, now Instant) {
 	current := e.Epoch == s.File.Epoch && e.AskEpoch == e.Epoch && e.Sent >= s.epoch.orderAt
 	if current && e.Ask.stepsDown() && s.isPrimary() && s.skipsHandOver(now) {
-		s.epoch.order, s.epoch.orderEpoch, s.epoch.orderAt = e.Ask, e.AskEpoch, e.Sent
+		s.epoch.order = e.Ask
+		s.epoch.orderEpoch = e.AskEpoch
+		s.epoch.orderAt = e.Sent
 	}
 }
 

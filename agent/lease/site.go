@@ -73,14 +73,17 @@ func (s *State) needsSiteLease() bool { return s.File.Site.Standby != "" }
 // applySiteOrder returns the epoch file's site entry after a response from the witness. As in rule R8, only a
 // revision above the request's frees the primary, because a delayed request could still be recorded.
 func (s *State) applySiteOrder(e WitnessResponse, now Instant) SiteFile {
-	f, order := s.File.Site, e.Site
+	f := s.File.Site
+	order := e.Site
 	switch {
 	case e.Primary != s.Self:
-		f.Standby, f.Asked = "", 0
+		f.Standby = ""
+		f.Asked = 0
 	case order.Armed:
 		f.Standby = order.Standby
 	case e.Revision > f.Asked:
-		f.Standby, f.Asked = "", 0
+		f.Standby = ""
+		f.Asked = 0
 	}
 	granter := f.Standby
 	if granter == "" && e.Primary == s.Self {
@@ -98,7 +101,8 @@ func (s *State) applySiteOrder(e WitnessResponse, now Instant) SiteFile {
 	case !order.Armed && f.Standby != "" && s.site.request == SiteRequestNone:
 		s.site.request = SiteRequestArm // the previous start's request may have been lost
 	}
-	f.Limit, f.Withheld = order.Limit, order.Withheld
+	f.Limit = order.Limit
+	f.Withheld = order.Withheld
 	return f
 }
 
@@ -106,7 +110,8 @@ func (s *State) applySiteOrder(e WitnessResponse, now Instant) SiteFile {
 // host grants itself a lease, so the primary waits until it has disarmed.
 func (s *State) assumeSiteRequest(e WitnessResponse) {
 	if e.Site.Limit > 0 && e.Primary == s.Self {
-		s.File.Site.Standby, s.File.Site.Asked = s.Self, e.Revision
+		s.File.Site.Standby = s.Self
+		s.File.Site.Asked = e.Revision
 	}
 }
 
@@ -126,7 +131,8 @@ func (s *State) grantSiteLease(e PartnerRequest, now Instant) time.Duration {
 // handleSiteLease extends the site lease. It counts from when the request was sent or from when the standby last had
 // everything, whichever is earlier.
 func (s *State) handleSiteLease(e PartnerResponse) {
-	site, msg := &s.site, e.Says
+	site := &s.site
+	msg := e.Says
 	granted := msg.Epoch == s.File.Epoch && msg.SiteLease > 0 && msg.SiteLease == s.File.Site.Limit
 	if !s.isPrimary() || e.Host != site.granter || !granted {
 		return
@@ -173,7 +179,8 @@ func (s *State) updateSiteRequest(now Instant, o *out) {
 		// A request stands until the record answers it.
 	case s.mayArmSite(now):
 		site.request = SiteRequestArm
-		s.File.Site.Standby, s.File.Site.Asked = site.granter, s.File.Revision
+		s.File.Site.Standby = site.granter
+		s.File.Site.Asked = s.File.Revision
 		s.updateFence(now, o) // first, so that a restart finds a mark that ends with the site lease
 		s.saveFile(o)
 	default:

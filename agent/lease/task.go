@@ -20,10 +20,12 @@ func (s *State) Task() protocol.TaskOrder { return s.epoch.task.order }
 // other tasks restore service, and should finish.
 func (s *State) applyTask(order protocol.TaskOrder, o *out) {
 	t := &s.epoch.task
-	if t.known = true; order == t.order {
+	t.known = true
+	if order == t.order {
 		return
 	}
-	t.order, t.result = order, protocol.TaskResult{}
+	t.order = order
+	t.result = protocol.TaskResult{}
 	if s.op == OpTask && (t.running.Kind == protocol.TaskReclone || t.running.Kind == protocol.TaskConvert) {
 		s.cancelOp(o)
 	}
@@ -39,7 +41,8 @@ func (s *State) nextTask() protocol.TaskOrder {
 	upgrading := kind == protocol.TaskConvert || kind == protocol.TaskCommit || kind == protocol.TaskRevert
 	switch {
 	case s.engine.UpgradePending && !upgrading && (t.known || s.isOverridden()):
-		return protocol.TaskOrder{Kind: protocol.TaskRevert} // the procedure has ended, and the new version has taken no write
+		// The procedure has ended, and the new version has taken no write.
+		return protocol.TaskOrder{Kind: protocol.TaskRevert}
 	case t.result.Order != t.order, t.result.Err != "" && isRetried(kind):
 		return t.order
 	}
@@ -57,7 +60,8 @@ func (s *State) taskIsDue(now Instant) bool {
 	case protocol.TaskConvert, protocol.TaskCommit:
 		return s.isPrimary() && s.allowed && s.trustedSole() && s.engineObserved
 	case protocol.TaskReclone, protocol.TaskFollow:
-		dispensable := s.File.Mirror == s.Self && s.epoch.right == RightSole || s.IsReplica() && s.primaryAdmitsReplica(now)
+		dispensable := (s.File.Mirror == s.Self && s.epoch.right == RightSole) ||
+			(s.IsReplica() && s.primaryAdmitsReplica(now))
 		recent := now.Sub(s.epoch.orderAt) <= s.File.Timing.Lease // an old order may have been withdrawn since
 		return dispensable && recent && s.incarnationAccepted()
 	case protocol.TaskNone, protocol.TaskExpose, protocol.TaskCheck, protocol.TaskPrepare, protocol.TaskWait:
@@ -80,7 +84,8 @@ func (s *State) taskBlocksEngine() bool {
 // beginTask saves the start of a reclone first, so that a restarted agent does not clone again.
 func (s *State) beginTask(o *out) protocol.TaskOrder {
 	t := &s.epoch.task
-	t.running, t.result = s.nextTask(), protocol.TaskResult{}
+	t.running = s.nextTask()
+	t.result = protocol.TaskResult{}
 	s.stopped = false
 	if t.running.Kind == protocol.TaskReclone {
 		s.File.Recloned = t.running.Procedure
@@ -103,15 +108,17 @@ func (s *State) finishTask(failure string) {
 
 func (s *State) failInterruptedReclone() {
 	if next := s.nextTask(); next.Kind == protocol.TaskReclone && s.op != OpTask && s.File.Recloned == next.Procedure {
-		s.epoch.task.result = protocol.TaskResult{Order: next, Err: "the clone was interrupted, as by a restart of the agent, " +
-			"and may not have replaced the data; repeat the command"}
+		s.epoch.task.result = protocol.TaskResult{Order: next,
+			Err: "the clone was interrupted, as by a restart of the agent, " +
+				"and may not have replaced the data; repeat the command"}
 	}
 }
 
 // failUncheckedConversion lets a conversion begin only on a running primary, whose promotion has checked the marks
 // (rule R27). The disks of a stopped one may have gone back, which no mark reveals once the data is converted.
 func (s *State) failUncheckedConversion() {
-	if next := s.nextTask(); next.Kind == protocol.TaskConvert && s.op != OpTask && s.engineObserved && !s.epoch.task.checked {
+	if next := s.nextTask(); next.Kind == protocol.TaskConvert && s.op != OpTask && s.engineObserved &&
+		!s.epoch.task.checked {
 		s.epoch.task.result = protocol.TaskResult{Order: next, Err: "the database stopped before its conversion began; " +
 			"repeat the command"}
 	}

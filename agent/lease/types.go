@@ -30,7 +30,8 @@ const generationShift = 40
 
 // String prints generation.counter after a restore, and the counter alone before the first, as the witness does.
 func (r Revision) String() string {
-	generation, counter := r>>generationShift, r&(1<<generationShift-1)
+	generation := r >> generationShift
+	counter := r & (1<<generationShift - 1)
 	if generation > 0 {
 		return fmt.Sprintf("%d.%d", uint64(generation), uint64(counter))
 	}

@@ -113,7 +113,8 @@ func (w *SessionWithholder) applyObservation(e *Observation) (changed bool) {
 		waiter, waits := unlisted[session.Session]
 		delete(unlisted, session.Session)
 		if !waits && !session.Logged { // It may have committed since the last health check.
-			session.Logged, session.position = true, e.Position
+			session.Logged = true
+			session.position = e.Position
 		}
 		switch {
 		case waits && (!session.Logged || confirmed >= session.position): // the latter: its next commit, in a pipeline

@@ -138,7 +138,10 @@ func (w *Withholder) Decide(s *State, last LastRequests, now Instant) WithholdDe
 		w.withholding = d.Answers == AnswersWithheld
 	}
 	if !allowed || !running || sole {
-		w.mirrorHeard, w.heard, w.recheckAt = now, now, 0 // silence counts from when the host can be replaced
+		// Silence counts from when the host can be replaced.
+		w.mirrorHeard = now
+		w.heard = now
+		w.recheckAt = 0
 		return d
 	}
 	if w.mirrorAsked <= w.mirrorHeard {
@@ -156,9 +159,14 @@ func (w *Withholder) Decide(s *State, last LastRequests, now Instant) WithholdDe
 	if d.Answers != AnswersDelivered {
 		return d
 	}
-	if d.Recheck = w.updateDeadline(now); now >= d.Recheck {
-		w.withholding, w.run, w.contactFrom, w.recheckAt = true, s.engine.Run, now, 0
-		d.Answers, d.Recheck = AnswersWithheld, Never
+	d.Recheck = w.updateDeadline(now)
+	if now >= d.Recheck {
+		w.withholding = true
+		w.run = s.engine.Run
+		w.contactFrom = now
+		w.recheckAt = 0
+		d.Answers = AnswersWithheld
+		d.Recheck = Never
 	}
 	return d
 }

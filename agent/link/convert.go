@@ -110,15 +110,19 @@ func encodeCheckpoint(c protocol.TaskCheckpoint) *witnessv1.CheckpointProgress {
 
 // addLineageFields adds what the host knows about its copy's history.
 func addLineageFields(m *witnessv1.PairReport, p *PairReport) {
-	m.Marks, m.Examination = wire.FromMarks(p.Marks), wire.FromExamination(p.Examination)
-	m.LacksMark, m.KeepsCommits, m.OnlyMarksChecked = p.LacksMark, p.KeepsCommits, p.OnlyMarksChecked
+	m.Marks = wire.FromMarks(p.Marks)
+	m.Examination = wire.FromExamination(p.Examination)
+	m.LacksMark = p.LacksMark
+	m.KeepsCommits = p.KeepsCommits
+	m.OnlyMarksChecked = p.OnlyMarksChecked
 }
 
 // addDisplayFields adds what no decision depends on.
 func addDisplayFields(m *witnessv1.PairReport, p *PairReport) {
 	m.Risks = &witnessv1.Risks{Warnings: transport.EncodeWarnings(p.Risks)}
 	m.Delays, m.SessionsCut = encodeDelays(p.Delays), encodeSessionsCut(p.SessionsCut)
-	m.GateSessions, m.GateAddress = p.GateSessions, transport.LimitText(p.GateAddress)
+	m.GateSessions = p.GateSessions
+	m.GateAddress = transport.LimitText(p.GateAddress)
 }
 
 func encodeSessionsCut(c SessionsCut) *witnessv1.SessionsCut {
@@ -133,7 +137,8 @@ func programState(s ProgramState) *witnessv1.ProgramState {
 		return nil
 	}
 	return &witnessv1.ProgramState{
-		Order: &witnessv1.ProgramOrder{Campaign: transport.ToUTF8(s.Order.Campaign), Program: transport.ToUTF8(s.Order.Program)},
+		Order: &witnessv1.ProgramOrder{Campaign: transport.ToUTF8(s.Order.Campaign),
+			Program: transport.ToUTF8(s.Order.Program)},
 		Ended: s.Ended, Ok: s.OK, Detail: transport.LimitText(s.Detail),
 	}
 }
@@ -142,7 +147,8 @@ func virtualAddresses(list []vip.Address) []*witnessv1.VirtualAddress {
 	var out []*witnessv1.VirtualAddress
 	for _, a := range list {
 		out = append(out, &witnessv1.VirtualAddress{
-			Address: transport.ToUTF8(a.Address), Interface: transport.ToUTF8(a.Interface), Trouble: transport.LimitText(a.Trouble),
+			Address: transport.ToUTF8(a.Address), Interface: transport.ToUTF8(a.Interface),
+			Trouble: transport.LimitText(a.Trouble),
 		})
 	}
 	return out
@@ -237,7 +243,9 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 		a.Says.Refused = RefusedNotUnderstood
 		return a, err
 	}
-	says.Term, says.Name, says.Refused = a.Says.Term, a.Says.Name, a.Says.Refused
+	says.Term = a.Says.Term
+	says.Name = a.Says.Name
+	says.Refused = a.Says.Refused
 	a.Mute, a.Says, a.Shared = false, says, sharedOf(m.GetPair(), m.GetShared())
 	a.Drill, a.SettingsCheck = drillOf(m.GetDrill()), decodeSettingsCheck(m.GetSettingsCheck())
 	a.Run = ProgramOrder{
@@ -254,28 +262,38 @@ const RefusedNotUnderstood = "NOT_UNDERSTOOD"
 func decodePairState(m *witnessv1.PairAnswer) (lease.WitnessResponse, error) {
 	var says lease.WitnessResponse
 	var err error
-	if says.Forming, err = decodeStage(m.GetStage()); err != nil {
+	says.Forming, err = decodeStage(m.GetStage())
+	if err != nil {
 		return says, err
 	}
-	if says.Right, err = decodeRight(m.GetRight()); err != nil {
+	says.Right, err = decodeRight(m.GetRight())
+	if err != nil {
 		return says, err
 	}
-	if says.Automatic, err = decodeMode(m.GetMode()); err != nil {
+	says.Automatic, err = decodeMode(m.GetMode())
+	if err != nil {
 		return says, err
 	}
-	if says.Ask, says.AskEpoch, err = decodeProcedure(m.GetProcedure()); err != nil {
+	says.Ask, says.AskEpoch, err = decodeProcedure(m.GetProcedure())
+	if err != nil {
 		return says, err
 	}
-	if says.Task, err = decodeTask(m.GetTask()); err != nil {
+	says.Task, err = decodeTask(m.GetTask())
+	if err != nil {
 		return says, err
 	}
-	says.Revision, says.Epoch = lease.Revision(m.GetRevision()), lease.Epoch(m.GetEpoch())
-	says.Primary, says.Mirror = m.GetPrimary(), m.GetMirror()
+	says.Revision = lease.Revision(m.GetRevision())
+	says.Epoch = lease.Epoch(m.GetEpoch())
+	says.Primary = m.GetPrimary()
+	says.Mirror = m.GetMirror()
 	says.Timing, says.Longest = decodeTiming(m.GetPolicy()), m.GetLongestLease().AsDuration()
 	says.Peer = decodePeer(m.GetPartner())
-	says.Lease, says.Released = m.GetLease().AsDuration(), lease.Epoch(m.GetReleased())
-	says.Restart, says.MirrorDrained = m.GetRestart(), m.GetMirrorDrained()
-	says.PartnerIncarnation, says.Challenge = m.GetPartnerIncarnation(), m.GetChallenge()
+	says.Lease = m.GetLease().AsDuration()
+	says.Released = lease.Epoch(m.GetReleased())
+	says.Restart = m.GetRestart()
+	says.MirrorDrained = m.GetMirrorDrained()
+	says.PartnerIncarnation = m.GetPartnerIncarnation()
+	says.Challenge = m.GetChallenge()
 	says.Hosts, says.Strict, says.Site = decodeRoster(m.GetHosts()), m.GetPolicy().GetStrict(), decodeSiteOrder(m)
 	says.Marks, says.LocalData = wire.ToMarks(m.GetMarks()), decodeLocalDataOrder(m)
 	says.LeaveSick, says.MirrorLagTimeout = m.GetPolicy().GetLeaveSick(), m.GetPolicy().GetMirrorLagTimeout().AsDuration()

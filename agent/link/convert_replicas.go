@@ -79,7 +79,8 @@ func checkRoster(s lease.WitnessResponse) error {
 	}
 	listed := map[string]bool{}
 	for _, h := range *s.Hosts {
-		err := cmp.Or(transport.CheckName("a host's name", h.Host), checkPeer(h.Peer), transport.CheckLength("delay", h.Delay))
+		err := cmp.Or(transport.CheckName("a host's name", h.Host), checkPeer(h.Peer),
+			transport.CheckLength("delay", h.Delay))
 		if err != nil {
 			return err
 		}

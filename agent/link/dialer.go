@@ -92,7 +92,8 @@ func (w *Witness) spreadIntervalLocked() time.Duration {
 
 // awaitsHandshakeLocked reports whether a node has accepted a connection and may answer soon.
 func (w *Witness) awaitsHandshakeLocked() bool {
-	pending, latest := 0, time.Time{}
+	pending := 0
+	latest := time.Time{}
 	for _, s := range w.sessions {
 		if s.paused == nil && !s.isUp() && !s.reached.IsZero() {
 			pending++
@@ -199,7 +200,7 @@ func (w *Witness) leaderAndReserveLocked() (leader, reserve *session) {
 		case !s.isUp():
 		case s.node == w.leader && w.leader != "" && !s.isOutdated():
 			leader = s
-		case reserve == nil || reserve.outside || s == w.preferred && !s.outside:
+		case reserve == nil || reserve.outside || (s == w.preferred && !s.outside):
 			reserve = s
 		}
 	}

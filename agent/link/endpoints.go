@@ -63,12 +63,16 @@ func (w *Witness) activateSession(s *session, m *witnessv1.Welcome, out transpor
 		return // another session came up first, and this one is closing
 	}
 	if !w.connectedLocked() {
-		w.reportInterval, w.missed, w.noDialUntil = max(w.reportInterval, reportInterval(m)), 0, time.Time{}
+		w.reportInterval = max(w.reportInterval, reportInterval(m))
+		w.missed = 0
+		w.noDialUntil = time.Time{}
 		if m.GetLeader() != "" { // a node that knows no leader may be cut off, so the next one is dialed at once
 			w.deferDialLocked(0)
 		}
 	}
-	s.node, s.out, s.failed = m.GetNode(), out, time.Time{}
+	s.node = m.GetNode()
+	s.out = out
+	s.failed = time.Time{}
 	w.applyWelcomeLocked(s, m)
 	w.welcomes.Put(struct{}{})
 }
@@ -83,7 +87,8 @@ func (w *Witness) handleWelcome(s *session, m *witnessv1.Welcome) {
 
 // applyWelcomeLocked records the nodes and the leader from a Welcome.
 func (w *Witness) applyWelcomeLocked(s *session, m *witnessv1.Welcome) {
-	if w.recordGenerationLocked(s, m.Generation); s.isOutdated() && !s.isUp() {
+	w.recordGenerationLocked(s, m.Generation)
+	if s.isOutdated() && !s.isUp() {
 		return
 	}
 	s.nodes = usableNodes(m)
@@ -159,7 +164,7 @@ func (w *Witness) dedupSessionsLocked() map[string]*session {
 	for _, s := range w.sessions {
 		other := reached[s.node]
 		switch {
-		case !s.isUp() && (s.paused == nil || !s.failed.IsZero()) || s.node == "" || s.isOutdated():
+		case (!s.isUp() && (s.paused == nil || !s.failed.IsZero())) || s.node == "" || s.isOutdated():
 		case other == nil:
 			reached[s.node] = s
 		case !s.configured:

@@ -21,7 +21,8 @@ func Enroll(
 ) (certificate, authorities []byte, err error) {
 	call := func(ctx context.Context, c witnessv1.EnrollServiceClient) error {
 		m, err := c.Enroll(ctx, &witnessv1.EnrollRequest{Token: token.String(), Host: host, Request: string(request)})
-		certificate, authorities = []byte(m.GetCertificate()), []byte(m.GetAuthority())
+		certificate = []byte(m.GetCertificate())
+		authorities = []byte(m.GetAuthority())
 		return err
 	}
 	return certificate, authorities, tryEach(ctx, endpoints, dial, identity.Enrolling(token.Authority), call)

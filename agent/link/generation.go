@@ -23,12 +23,13 @@ func (s *session) isOutdated() bool {
 
 // recordGenerationLocked notes a node's generation, and ends the outdated sessions if a current one is up.
 func (w *Witness) recordGenerationLocked(s *session, generation *uint64) {
-	if s.generation = generation; generation != nil {
+	s.generation = generation
+	if generation != nil {
 		w.generation = max(w.generation, *generation)
 	}
 	current := false
 	for _, other := range w.sessions {
-		current = current || other.isUp() && other.generation != nil && !other.isOutdated()
+		current = current || (other.isUp() && other.generation != nil && !other.isOutdated())
 	}
 	for _, other := range w.sessions {
 		if current && other.isUp() && other.isOutdated() {

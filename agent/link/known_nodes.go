@@ -62,7 +62,8 @@ func LoadKnownNodes(path string) (KnownNodes, error) {
 // keepKnownNodes adds the saved nodes to the sessions, and saves the current ones whenever they change. It has its own
 // goroutine, so that a slow disk delays no session.
 func (w *Witness) keepKnownNodes(ctx context.Context) {
-	path, log := w.options.NodesFile, w.options.Logger
+	path := w.options.NodesFile
+	log := w.options.Logger
 	saved, err := LoadKnownNodes(path)
 	if err != nil {
 		log.WarnContext(ctx, "could not read the saved witness nodes; using the configured endpoints", "error", err)
@@ -75,7 +76,8 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 	} else {
 		fallback = time.After(reconfiguredDelay)
 	}
-	learned, failed := saved.Learned, false
+	learned := saved.Learned
+	failed := false
 	for {
 		select {
 		case <-ctx.Done():
@@ -90,7 +92,8 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 			if current == nil {
 				continue
 			}
-			learned, fallback = current, nil
+			learned = current
+			fallback = nil
 		}
 		next := KnownNodes{Learned: learned, Configured: configured, Generation: w.raiseGeneration(0)}
 		if slices.Equal(learned, saved.Learned) && slices.Equal(configured, saved.Configured) &&
@@ -102,10 +105,12 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 			if !failed {
 				log.WarnContext(ctx, "could not save the witness nodes; retrying", "error", err)
 			}
-			retry, failed = time.After(saveRetryInterval), true
+			retry = time.After(saveRetryInterval)
+			failed = true
 			continue
 		}
-		saved, failed = next, false
+		saved = next
+		failed = false
 	}
 }
 

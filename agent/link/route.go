@@ -23,7 +23,8 @@ func (w *Witness) setLeaderLocked(leader string) {
 			if s != w.preferred {
 				w.missed = 0 // it has not been sent a heartbeat yet
 			}
-			w.preferred, w.viaFollowerSince = s, time.Time{}
+			w.preferred = s
+			w.viaFollowerSince = time.Time{}
 		case changed:
 			w.preferred = nil // the former leader may have vanished without closing its connection
 			w.deferDialLocked(redialDelay)
@@ -39,7 +40,7 @@ func (w *Witness) routeLocked(h *Heartbeat, overdue bool) *session {
 	}
 	w.answeredAtLastSend = w.answered
 	// After a long interval the preferred session may have died unnoticed, and a primary has no time to find out.
-	if overdue || w.preferred == nil || w.idle && h.needsLease() {
+	if overdue || w.preferred == nil || (w.idle && h.needsLease()) {
 		return nil
 	}
 	switch {

@@ -94,7 +94,8 @@ func (s *session) beginAttempt(ctx context.Context) (context.Context, context.Ca
 	ctx, end := context.WithCancelCause(ctx)
 	s.witness.mu.Lock()
 	defer s.witness.mu.Unlock()
-	s.end, s.reached = end, time.Time{}
+	s.end = end
+	s.reached = time.Time{}
 	if s.paused != nil {
 		end(errSpare)
 	}
@@ -208,7 +209,8 @@ func (s *session) reportUp(ctx context.Context, beside *sync.WaitGroup) {
 // reportState calls OnState if the state has changed. Only one goroutine calls it at a time.
 func (s *session) reportState(state SessionState) {
 	s.witness.mu.Lock()
-	state.Endpoint, state.Node = s.endpoint, s.node
+	state.Endpoint = s.endpoint
+	state.Node = s.node
 	s.witness.mu.Unlock()
 	if state != s.reported {
 		s.reported = state
@@ -221,7 +223,8 @@ func (s *session) dialSocket(ctx context.Context, address string) (net.Conn, err
 	conn, err := s.witness.options.Dial(ctx, address)
 	if err == nil {
 		s.witness.mu.Lock()
-		s.reached, s.answeredAtDial = clock.Now(), s.witness.answered
+		s.reached = clock.Now()
+		s.answeredAtDial = s.witness.answered
 		s.witness.mu.Unlock()
 	}
 	return conn, err

@@ -267,7 +267,8 @@ func (o *WitnessOptions) check() error {
 			return err
 		}
 	}
-	return cmp.Or(transport.CheckName("host", o.Host), transport.CheckName("agent id", o.AgentID), transport.CheckName("start", o.Start))
+	return cmp.Or(transport.CheckName("host", o.Host), transport.CheckName("agent id", o.AgentID),
+		transport.CheckName("start", o.Start))
 }
 
 // Send sends a heartbeat through the preferred node, or through all nodes if there is none or an answer is
@@ -309,7 +310,7 @@ func (w *Witness) recordAnswer(s *session, m *witnessv1.Answer) error {
 	if sequence == 0 || sequence > w.sent {
 		return transport.Malformed("answer to heartbeat %d, the newest is %d", sequence, w.sent)
 	}
-	if first := sequence > w.answered; s.isUp() && (first || sequence == w.answered && s.node == w.leader) {
+	if first := sequence > w.answered; s.isUp() && (first || (sequence == w.answered && s.node == w.leader)) {
 		w.preferred = s // prefer the leader even if a follower was faster, to spare that follower the relaying
 	}
 	w.answered = max(w.answered, sequence)

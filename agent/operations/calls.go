@@ -83,7 +83,8 @@ func (r *Runner) runOperation(op operation) lease.EngineDone {
 	if err != nil {
 		done.Err = engine.OneLine(err.Error())
 		done.Foreign = errors.Is(err, engine.ErrForeign)
-		done.Older, done.KeepsCommits = errors.Is(err, engine.ErrOlder), errors.Is(err, engine.ErrKeepsCommits)
+		done.Older = errors.Is(err, engine.ErrOlder)
+		done.KeepsCommits = errors.Is(err, engine.ErrKeepsCommits)
 		done.Cut = errors.Is(err, engine.ErrFenced) || errors.Is(err, fence.ErrEnded)
 		r.o.Log.DebugContext(op.ctx, "database operation failed", "op", op.op.String(), "error", done.Err)
 		return done
@@ -129,7 +130,8 @@ func (r *Runner) Begin(ctx context.Context, s *lease.State, do lease.Do, handOve
 	case <-r.next: // canceled above and not started; an engine that ignores cancellation must not block the loop
 	default:
 	}
-	pair, mirror := s.File.Pair, do.Peer.Host+"="+do.Peer.Instance
+	pair := s.File.Pair
+	mirror := do.Peer.Host + "=" + do.Peer.Instance
 	if do.Op == lease.OpFollow || do.Op == lease.OpTask {
 		mirror = s.Self + "=" + r.o.Instance
 	}

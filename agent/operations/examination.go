@@ -24,8 +24,9 @@ type examiner struct {
 func (r *Runner) hasOwnData(s *lease.State) bool {
 	_, compares := r.o.Engine.(engine.Replicator)
 	report := s.Report(0) // the fields below do not depend on the time
-	mark, e := report.Marks.Acknowledged, &report.Engine
-	fromCurrentPrimary := e.Following || mark.Epoch == uint64(report.Epoch) && mark.SameBranch(e.History.End())
+	mark := report.Marks.Acknowledged
+	e := &report.Engine
+	fromCurrentPrimary := e.Following || (mark.Epoch == uint64(report.Epoch) && mark.SameBranch(e.History.End()))
 	return compares && e.SystemID != "" && !fromCurrentPrimary
 }
 
@@ -35,9 +36,11 @@ func (x *examiner) observeRejoin(op operation, follow func(engine.Peer) error) e
 		return follow(op.peer) // the data that could show a loss has been examined, and is gone
 	}
 	if x.found.Epoch != uint64(op.epoch) {
-		x.found, x.clean = lineage.Examination{Epoch: uint64(op.epoch), Followed: uint64(op.followed)}, true
+		x.found = lineage.Examination{Epoch: uint64(op.epoch), Followed: uint64(op.followed)}
+		x.clean = true
 	}
-	peer, inDoubt := op.peer, false
+	peer := op.peer
+	inDoubt := false
 	peer.OnSaving = func(d engine.Divergence) {
 		unproved := d.Commits == 0 && d.SavedIn != "" && !d.Unacknowledged
 		x.clean = x.clean && !unproved

@@ -47,11 +47,13 @@ func OpenPrograms(ctx context.Context, c config.Config, file string, log *slog.L
 	p.runner = hook.New(ctx, hook.Options{Hooks: hooks, Environ: os.LookupEnv, Logger: log, OnDone: p.handleResult})
 	raw, err := filesys.Read(file)
 	if err != nil || json.Unmarshal(raw, &p.state) != nil {
-		p.state, p.damaged = link.ProgramState{}, !errors.Is(err, fs.ErrNotExist)
+		p.state = link.ProgramState{}
+		p.damaged = !errors.Is(err, fs.ErrNotExist)
 		return p
 	}
 	if !p.state.Ended {
-		p.state.Ended, p.state.Detail = true, "the agent exited while the program was running"
+		p.state.Ended = true
+		p.state.Detail = "the agent exited while the program was running"
 	}
 	return p
 }
@@ -61,7 +63,7 @@ func (p *Programs) ApplyOrder(o link.ProgramOrder) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if o == (link.ProgramOrder{}) || o.Campaign == p.state.Order.Campaign ||
-		p.state.Order.Campaign != "" && !p.state.Ended {
+		(p.state.Order.Campaign != "" && !p.state.Ended) {
 		return
 	}
 	p.state = link.ProgramState{Order: o}
@@ -72,7 +74,8 @@ func (p *Programs) ApplyOrder(o link.ProgramOrder) {
 		return
 	}
 	if _, known := p.named[o.Program]; !known {
-		p.state.Ended, p.state.Detail = true, "the agent's configuration has no program named "+o.Program+" (programs)"
+		p.state.Ended = true
+		p.state.Detail = "the agent's configuration has no program named " + o.Program + " (programs)"
 		go p.changed()
 		return
 	}
@@ -91,7 +94,9 @@ func (p *Programs) startProgram(s link.ProgramState) {
 
 func (p *Programs) handleResult(r hook.Result) {
 	s := p.State()
-	s.Ended, s.OK, s.Detail = true, r.OK, r.Detail
+	s.Ended = true
+	s.OK = r.OK
+	s.Detail = r.Detail
 	if err := p.saveState(s); err != nil {
 		p.log.Error("could not save a program's result", "program", r.Instance, "error", err)
 	}

@@ -56,16 +56,19 @@ func (s *divergenceReporter) restore(pair string) {
 
 // newCallbacks returns OnSaving and OnDiverged of an [engine.Peer].
 func (s *divergenceReporter) newCallbacks(file *lease.File) (saving, diverged func(engine.Divergence)) {
-	pair, epoch, hasReplicas := file.Pair, uint64(file.Epoch), file.Hosts != nil
+	pair := file.Pair
+	epoch := uint64(file.Epoch)
+	hasReplicas := file.Hosts != nil
 	newReport := func(d engine.Divergence) state.SavedCommits {
-		harmless := d.Unacknowledged || d.Replicated && d.CanceledWaits <= 0
+		harmless := d.Unacknowledged || (d.Replicated && d.CanceledWaits <= 0)
 		return state.SavedCommits{Pair: pair, Epoch: epoch, Detail: describeDivergence(d), Harmless: harmless}
 	}
 	saving = func(d engine.Divergence) {
 		s.update(func() {
 			s.draft = state.SavedCommits{}
 			if d.Commits != 0 && !d.Unacknowledged {
-				s.draft, s.draftDir = newReport(d), d.SavedIn
+				s.draft = newReport(d)
+				s.draftDir = d.SavedIn
 			}
 		})
 	}

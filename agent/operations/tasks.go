@@ -28,7 +28,8 @@ func (r *Runner) runTask(op operation) error {
 			return upgrader.RevertUpgrade(op.ctx)
 		case protocol.TaskFollow:
 			return upgrader.FollowUpgrade(op.ctx, op.task.Version, op.peer, r.setProgress)
-		case protocol.TaskNone, protocol.TaskExpose, protocol.TaskReclone, protocol.TaskCheck, protocol.TaskPrepare, protocol.TaskWait:
+		case protocol.TaskNone, protocol.TaskExpose, protocol.TaskReclone, protocol.TaskCheck, protocol.TaskPrepare,
+			protocol.TaskWait:
 		}
 	}
 	return fmt.Errorf("engine %s does not support this operation", r.o.Engine.Kind())
@@ -63,7 +64,7 @@ func (c *upgradeCheck) applyOrder(ctx context.Context, order protocol.TaskOrder,
 	c.stop()
 	c.order = order
 	upgrader, ok := c.engine.(engine.Upgrader)
-	if !ok || order.Kind != protocol.TaskCheck && order.Kind != protocol.TaskPrepare {
+	if !ok || (order.Kind != protocol.TaskCheck && order.Kind != protocol.TaskPrepare) {
 		return
 	}
 	ctx, c.cancel = context.WithCancel(ctx)

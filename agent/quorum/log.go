@@ -9,7 +9,8 @@ import (
 
 // announceChangesLocked logs what has changed since the last commit, and asks for a heartbeat.
 func (s *Server) announceChangesLocked() {
-	old, r := s.latest, s.state.Voter.Report(s.readClockLocked())
+	old := s.latest
+	r := s.state.Voter.Report(s.readClockLocked())
 	if reflect.DeepEqual(old, r) {
 		return
 	}

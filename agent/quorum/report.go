@@ -69,7 +69,8 @@ func (s *Server) HandleAnswer(sequence uint64, m *witnessv1.ClusterAnswer) {
 			s.options.Logger.Warn("this host is in no cluster of the witness, so it gets no vote",
 				"do", "witnessctl cluster add NAME --host HOST")
 		}
-		s.answered, s.answer = sent, m
+		s.answered = sent
+		s.answer = m
 	})
 }
 
@@ -93,7 +94,9 @@ func (s *Server) Status() Status {
 
 func (s *Server) encodeReportLocked(now vote.Instant) *witnessv1.ClusterReport {
 	m := wire.EncodeVoteReport(s.state.Voter.Report(now))
-	m.Place, m.JoinRequest, m.Unused = s.options.Place, s.settings.joinRequest, s.settings.unused
+	m.Place = s.options.Place
+	m.JoinRequest = s.settings.joinRequest
+	m.Unused = s.settings.unused
 	for _, w := range s.listWarningsLocked(now) {
 		m.Warnings = append(m.Warnings, &witnessv1.Warning{
 			Code: w.Code, Severity: witnessv1.Severity(w.Severity), NotReady: w.NotReady,

@@ -32,20 +32,25 @@ func (s *Server) openFiles() error {
 	if err != nil {
 		return err
 	}
-	if s.listener = takeListener(s.options.Store, net.TCPAddrFromAddrPort(address)); s.listener == nil {
-		if s.listener, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(address)); err != nil {
+	s.listener = takeListener(s.options.Store, net.TCPAddrFromAddrPort(address))
+	if s.listener == nil {
+		s.listener, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(address))
+		if err != nil {
 			return err
 		}
 		s.unstored[listenerName] = s.listener
 	}
-	if s.file = (&stateFile{File: s.options.Store.Take(stateName)}); s.file.File == nil {
-		if s.file.File, err = createMemoryFile(stateName); err != nil {
+	s.file = (&stateFile{File: s.options.Store.Take(stateName)})
+	if s.file.File == nil {
+		s.file.File, err = createMemoryFile(stateName)
+		if err != nil {
 			return errors.Join(err, s.listener.Close())
 		}
 		s.unstored[stateName] = s.file
 	}
 	// This process must not report while the store has a connection that it can neither serve nor end.
-	if s.client, err = takeClient(s.options.Store); err != nil {
+	s.client, err = takeClient(s.options.Store)
+	if err != nil {
 		return errors.Join(err, s.options.Store.Remove(connectionName), s.listener.Close(), s.file.Close())
 	}
 	return nil
@@ -127,7 +132,8 @@ func (st *state) catchUp(client *socket, now vote.Instant) error {
 func (s *Server) storeFilesLocked() {
 	s.storeErr = nil
 	for name, file := range s.unstored {
-		if s.storeErr = s.options.Store.Put(name, file); s.storeErr != nil {
+		s.storeErr = s.options.Store.Put(name, file)
+		if s.storeErr != nil {
 			return
 		}
 		delete(s.unstored, name)

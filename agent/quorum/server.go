@@ -208,7 +208,8 @@ func (s *Server) admitLocked(next *socket) error {
 		}
 		s.disconnectLocked(errClosed)
 	}
-	s.state.Stream, s.unstored[connectionName] = stream{Position: at}, next
+	s.state.Stream = stream{Position: at}
+	s.unstored[connectionName] = next
 	s.serveLocked(next)
 	return nil
 }

@@ -40,7 +40,8 @@ func (st *state) handleInput(input []byte, clock func() vote.Instant) error {
 			st.Voter.HandleMessage(view, clock())
 		}
 		st.tick(clock()) // first, because the reply to an echo request prolongs the vote that the client has
-		st.Stream.Output, input = append(st.Stream.Output, reply...), rest
+		st.Stream.Output = append(st.Stream.Output, reply...)
+		input = rest
 	}
 }
 
@@ -60,7 +61,8 @@ func (st *state) tick(now vote.Instant) {
 
 func (st *state) handleDisconnect(now vote.Instant) {
 	st.Voter.HandleDisconnect(now)
-	st.Conn, st.Stream = qnet.Conn{}, stream{}
+	st.Conn = qnet.Conn{}
+	st.Stream = stream{}
 }
 
 // chooseTimeout returns the longer of two timeouts: corosync reloads its file, but the client keeps its echo interval.
@@ -88,6 +90,8 @@ func (st *state) applySettings(from settings, now vote.Instant) {
 		view.Timeout = t
 	}
 	if from.confKnown && !st.Voter.Connected {
-		view.ClusterName, view.Configured, view.NodeID = from.clusterName, from.nodes, cmp.Or(from.nodeID, view.NodeID)
+		view.ClusterName = from.clusterName
+		view.Configured = from.nodes
+		view.NodeID = cmp.Or(from.nodeID, view.NodeID)
 	}
 }

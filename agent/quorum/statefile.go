@@ -40,7 +40,8 @@ func (f *stateFile) save(st state) error {
 	if _, err := f.WriteAt([]byte{slot}, 0); err != nil {
 		return fmt.Errorf("save the vote: %w", err)
 	}
-	f.slot, f.saved = slot, text
+	f.slot = slot
+	f.saved = text
 	return nil
 }
 

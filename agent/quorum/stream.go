@@ -44,17 +44,21 @@ func (s *stream) flush(to *socket) error {
 	}
 	s.Position.Read += int64(s.Handled)
 	s.Position.Written += int64(len(s.Output))
-	s.Handled, s.Output = 0, nil
+	s.Handled = 0
+	s.Output = nil
 	return nil
 }
 
 // skipTo drops the part of a flush that the previous process has done.
 func (s *stream) skipTo(at position) error {
-	read, written := at.Read-s.Position.Read, at.Written-s.Position.Written
+	read := at.Read - s.Position.Read
+	written := at.Written - s.Position.Written
 	if at.Socket != s.Position.Socket || read < 0 || read > int64(s.Handled) ||
 		written < 0 || written > int64(len(s.Output)) {
 		return errors.New("the saved state does not match the connection")
 	}
-	s.Position, s.Handled, s.Output = at, s.Handled-int(read), s.Output[written:]
+	s.Position = at
+	s.Handled = s.Handled - int(read)
+	s.Output = s.Output[written:]
 	return nil
 }

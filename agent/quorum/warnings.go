@@ -36,7 +36,9 @@ func (s *Server) recordRefusalLocked(why error) {
 	if errors.Is(why, errClosed) {
 		return
 	}
-	r, w, now := &s.refusal, explainRefusal(why), s.readClockLocked()
+	r := &s.refusal
+	w := explainRefusal(why)
+	now := s.readClockLocked()
 	s.counts.Refusals++
 	r.warning, r.until = w, now.Add(refusalTimeout)
 	if now >= r.quietUntil[w.Code] {
@@ -52,13 +54,17 @@ func explainRefusal(why error) lease.Warning {
 	remedy := "check the log of corosync-qdevice, and that no other program connects to cluster.listen"
 	switch {
 	case errors.Is(why, qnet.ErrAlgorithm):
-		kind, remedy = warning.QdeviceAlgorithm, "set quorum.device.net.algorithm to ffsplit"+restart
+		kind = warning.QdeviceAlgorithm
+		remedy = "set quorum.device.net.algorithm to ffsplit" + restart
 	case errors.Is(why, qnet.ErrTLS):
-		kind, remedy = warning.QdeviceTLS, "set quorum.device.net.tls to off"+restart
+		kind = warning.QdeviceTLS
+		remedy = "set quorum.device.net.tls to off" + restart
 	case errors.Is(why, qnet.ErrTimeout):
-		kind, remedy = warning.QdeviceTimeout, "set quorum.device.timeout to 3000"+restart
+		kind = warning.QdeviceTimeout
+		remedy = "set quorum.device.timeout to 3000" + restart
 	case errors.Is(why, errNotRoot):
-		kind, remedy = warning.QdeviceUser, "run corosync-qdevice as root"
+		kind = warning.QdeviceUser
+		remedy = "run corosync-qdevice as root"
 	}
 	return kind.With("the agent closed a connection to its quorum device port: "+why.Error(), remedy)
 }

@@ -93,7 +93,10 @@ func (c *localDataChecker) follow(ctx context.Context, of subject, applies bool,
 	}
 	if of != c.subject {
 		c.job.Cancel()
-		c.subject, c.looking, c.result, c.due = of, false, link.LocalData{}, now
+		c.subject = of
+		c.looking = false
+		c.result = link.LocalData{}
+		c.due = now
 	}
 	if !applies || c.looking || c.result.Check != "" || now < c.due {
 		return

@@ -84,7 +84,8 @@ func (r *gateRouter) updateRoute(in routeInput, now lease.Instant) {
 		route.Partner = in.partnerGate
 	case in.unpaired:
 		// The clients of a replaced mirror may finish. The primary's gate cuts them when its lease ends.
-		route.Partner, route.Draining = r.partner, true
+		route.Partner = r.partner
+		route.Draining = true
 	}
 	r.partner = route.Partner
 	r.proxy.Route(route)
@@ -113,7 +114,7 @@ func dialAddress(listen string) string {
 	}
 	ip, err := netip.ParseAddr(host)
 	switch {
-	case host == "" || host == "*" || err == nil && ip.IsUnspecified() && ip.Is4():
+	case host == "" || host == "*" || (err == nil && ip.IsUnspecified() && ip.Is4()):
 		return net.JoinHostPort("127.0.0.1", port)
 	case err == nil && ip.IsUnspecified():
 		return net.JoinHostPort("::1", port)

@@ -57,7 +57,8 @@ func (r *Router) finishTransactions(ctx context.Context) {
 	case err != nil:
 		r.o.Log.WarnContext(ctx, "cannot wait for running transactions", "error", err)
 	case r.o.Config.Gate.Listen == "": // A gate has already cut its sessions, so the first count stands.
-		cut.Busy, cut.Sessions = uint32(busy), max(cut.Sessions, uint32(busy))
+		cut.Busy = uint32(busy)
+		cut.Sessions = max(cut.Sessions, uint32(busy))
 		r.cut.Store(&cut)
 	}
 }

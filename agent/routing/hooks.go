@@ -59,7 +59,8 @@ func (h *hookNotifier) restoreState(file lease.File, mark lease.Mark, now lease.
 // notifyChanges starts the hooks for each role change. It does not wait for them.
 func (h *hookNotifier) notifyChanges(file *lease.File, st lease.Status) {
 	if file == nil {
-		h.notified, h.routed = hook.State{}, false
+		h.notified = hook.State{}
+		h.routed = false
 		return
 	}
 	next, changes := hook.Changes(h.notified, hook.Seen{
@@ -72,7 +73,9 @@ func (h *hookNotifier) notifyChanges(file *lease.File, st lease.Status) {
 		if c.Name == hook.Fenced {
 			reason = h.fenceReason
 		}
-		h.oldRole, h.routed, h.failure = c.OldRole, false, hook.Result{}
+		h.oldRole = c.OldRole
+		h.routed = false
+		h.failure = hook.Result{}
 		h.runner.Run(h.hookEvent(file, c, reason))
 	}
 }

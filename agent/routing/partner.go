@@ -31,7 +31,7 @@ func (r *Router) RecordMessage(s *lease.State, from string, says lease.PartnerMe
 		return false
 	}
 	// A bare refusal, as to a mirror that was just replaced, does not mean that the primary has stopped serving.
-	if !s.FromPartner(says, now) || says.Epoch == 0 && says.Refused != "" {
+	if !s.FromPartner(says, now) || (says.Epoch == 0 && says.Refused != "") {
 		return false
 	}
 	r.topology.recordMessage(from, says)
@@ -39,7 +39,11 @@ func (r *Router) RecordMessage(s *lease.State, from string, says lease.PartnerMe
 	if says.Resuming && says.Epoch == p.epoch {
 		return false // sessions and readers stay; the primary's own gate admits nothing until it serves
 	}
-	p.engine, p.at, p.epoch, p.gate, p.serving = says.Engine, now, says.Epoch, says.GateAddress, says.Serving
+	p.engine = says.Engine
+	p.at = now
+	p.epoch = says.Epoch
+	p.gate = says.GateAddress
+	p.serving = says.Serving
 	p.pausesPoolers = says.PausesPoolers
 	if says.Serving {
 		p.servedAt = now
@@ -50,7 +54,8 @@ func (r *Router) RecordMessage(s *lease.State, from string, says lease.PartnerMe
 
 // AddToMessage adds the fields that the partner's gate needs to an outgoing message.
 func (r *Router) AddToMessage(s *lease.State, says lease.PartnerMessage, now lease.Instant) lease.PartnerMessage {
-	says.GateAddress, says.PausesPoolers = r.gate.address, r.pausesPoolers
+	says.GateAddress = r.gate.address
+	says.PausesPoolers = r.pausesPoolers
 	says.EngineAge = max(1, now.Sub(says.Engine.Began))
 	var failed []lease.Warning // the partner only needs to know whether a promotion would work
 	for _, w := range says.Engine.Warnings {

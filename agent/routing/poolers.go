@@ -12,7 +12,8 @@ import (
 func (r *Router) resumePoolers(ctx context.Context, s *lease.State, st lease.Status) {
 	if file := s.File; pairFile(s) != nil && file.Epoch != r.begun {
 		// A primary that serves from the start of an epoch has only got another mirror.
-		if r.begun = file.Epoch; file.Epoch > 1 && file.Primary == s.Self && !st.Serving {
+		r.begun = file.Epoch
+		if file.Epoch > 1 && file.Primary == s.Self && !st.Serving {
 			r.pools.Suspect(ctx)
 		}
 	}
@@ -46,6 +47,6 @@ func (r *Router) announcePause(st lease.Status) bool {
 
 // hasServingPrimary reports whether resumed PgBouncer clients would find a primary.
 func (r *Router) hasServingPrimary(s *lease.State, st lease.Status) bool {
-	return r.acceptsClients(st) && !r.hasReachedStage(st, holding) ||
-		r.peer.acceptsClients(pairFile(s)) && r.peer.epoch == s.File.Epoch
+	return (r.acceptsClients(st) && !r.hasReachedStage(st, holding)) ||
+		(r.peer.acceptsClients(pairFile(s)) && r.peer.epoch == s.File.Epoch)
 }

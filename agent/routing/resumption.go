@@ -33,19 +33,23 @@ func (r *resumption) isPending() bool { return !r.hasEnded() && !r.confirmed }
 
 // update must be called after every event. knowsLag means that a standby has compared its position with the primary's.
 func (r *resumption) update(s *lease.State, knowsLag bool, now lease.Instant) {
-	st, role, lapsed := s.Status(now), lease.RoleMirror, now >= r.leaseEnd
+	st := s.Status(now)
+	role := lease.RoleMirror
+	lapsed := now >= r.leaseEnd
 	if st.Primary {
 		until, endless, ok := s.ServeUntil(now)
 		if endless {
 			until = lease.Never
 		}
-		role, lapsed, r.leaseEnd = lease.RolePrimary, lapsed || !ok, until
+		role = lease.RolePrimary
+		lapsed = lapsed || !ok
+		r.leaseEnd = until
 	}
-	changed := st.Epoch != r.epoch || st.HandingOver || st.Engine.Began != 0 && st.Engine.Role != role
+	changed := st.Epoch != r.epoch || st.HandingOver || (st.Engine.Began != 0 && st.Engine.Role != role)
 	if lapsed || changed || now.Sub(s.Started) >= max(minResumeTimeout, s.File.Timing.Lease) {
 		r.epoch = 0
 	}
-	r.confirmed = r.confirmed || st.Serving || st.Following && knowsLag
+	r.confirmed = r.confirmed || st.Serving || (st.Following && knowsLag)
 }
 
 // UpdateResumption must follow every event. knowsLag is called only while the result is needed, and reports whether a
@@ -69,7 +73,8 @@ func (r *Router) inheritSessions(ctx context.Context, file *os.File) {
 	}
 	defer file.Close()
 	var err error
-	if r.gate.formerHosts, err = r.gate.proxy.InheritSessions(file); err != nil {
+	r.gate.formerHosts, err = r.gate.proxy.InheritSessions(file)
+	if err != nil {
 		r.o.Log.WarnContext(ctx, "the gate's sessions were lost in the restart", "error", err)
 		return
 	}

@@ -33,7 +33,7 @@ func (h *hookNotifier) checkPrimaryHooks(st lease.Status) []warning.Finding {
 // checkAddresses finds the virtual IPs that are not where they should be. The keeper retries by itself.
 func (v *virtualIPs) checkAddresses() (findings []warning.Finding) {
 	for _, a := range v.Show() {
-		if a.Trouble != "" || v.serving && a.Interface == "" {
+		if a.Trouble != "" || (v.serving && a.Interface == "") {
 			findings = append(findings, warning.Finding{Warning: warning.VirtualIPFailed.With(
 				"clients may not reach the primary at the virtual IP "+a.Address,
 				cmp.Or(a.Trouble, "it has not been added yet; see the agent's log"))})

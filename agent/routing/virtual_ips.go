@@ -113,7 +113,7 @@ func virtualService(c config.Instance) (s vip.Service) {
 // primary that outlives its agent keeps its lease, but the next agent may wait long for the witness (rule R10).
 func servesDirectClients(st lease.Status) bool {
 	isPromoted := st.Engine.Running && st.Engine.Role == lease.RolePrimary && st.Op == lease.OpNone
-	return st.Serving || st.ServesFor != 0 && isPromoted
+	return st.Serving || (st.ServesFor != 0 && isPromoted)
 }
 
 // followRole adds missing addresses only while the database serves. Only the loop may call it.
@@ -127,7 +127,8 @@ func (v *virtualIPs) followRole(st lease.Status) {
 		return
 	}
 	v.serving = serving
-	if v.Postpone(!serving); serving {
+	v.Postpone(!serving)
+	if serving {
 		v.adding.Store(true)
 		v.running.Go(func() {
 			_ = v.Await() // The keeper reports its failures.

@@ -20,8 +20,9 @@ func (m Store) IsCopyOf(host string) bool {
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
-	name, complete := trimLine(raw), strings.HasSuffix(string(raw), "\n")
-	return name == host || !complete && strings.HasPrefix(host, name)
+	name := trimLine(raw)
+	complete := strings.HasSuffix(string(raw), "\n")
+	return name == host || (!complete && strings.HasPrefix(host, name))
 }
 
 // MarkCopyOf records that this machine is a clone of the host.

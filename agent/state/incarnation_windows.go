@@ -12,7 +12,8 @@ import (
 // Incarnation identifies this boot of this machine (rule R17). It survives an agent restart. Windows has only a
 // boot counter, which is equal on two clones of one image, so the agent generates a random value once per boot.
 func (m Store) Incarnation() (string, error) {
-	path, prefix := filepath.Join(m.runDir, agentfile.Incarnation), m.boot+"\n"
+	path := filepath.Join(m.runDir, agentfile.Incarnation)
+	prefix := m.boot + "\n"
 	raw, _ := filesys.Read(path)
 	if id, ok := strings.CutPrefix(string(raw), prefix); ok && id != "" {
 		return id, nil

@@ -46,7 +46,8 @@ func (f *formerMirror) leave(ctx context.Context, self, instance string, pair le
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.leftAt, f.primary = now, false
+	f.leftAt = now
+	f.primary = false
 	if pair.Primary != self {
 		f.leaving = &engine.Peer{
 			Pair: pair.Pair, Mirror: self + "=" + instance, Host: pair.Peer.Host, Address: pair.Peer.ServiceAddress,
@@ -94,7 +95,8 @@ func (f *formerMirror) reviewFile() (mustStop bool) {
 	f.fileMu.Lock()
 	defer f.fileMu.Unlock()
 	f.mu.Lock()
-	primary, leaving := f.primary, f.leaving != nil
+	primary := f.primary
+	leaving := f.leaving != nil
 	f.mu.Unlock()
 	if primary {
 		_ = f.file.Remove() // A failure is retried with the next check.
@@ -121,7 +123,8 @@ func (f *formerMirror) stop(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	f.mu.Lock()
-	paired, leaving := f.paired, f.leaving
+	paired := f.paired
+	leaving := f.leaving
 	f.cancel = cancel
 	f.mu.Unlock()
 	if paired {

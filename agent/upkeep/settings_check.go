@@ -18,7 +18,8 @@ func (s *settingsSync) setCheck(order *protocol.SettingsOrder) {
 	if order != nil && s.check != nil && s.check.ID == order.ID {
 		return
 	}
-	s.check, s.checked = order, nil
+	s.check = order
+	s.checked = nil
 	if order != nil {
 		s.applySoon()
 	}
@@ -33,7 +34,8 @@ func (s *settingsSync) checkResult() *protocol.SettingsResult {
 // runCheck runs the pending dry run, if there is one. instance is nil if the engine has no shared settings.
 func (s *settingsSync) runCheck(ctx context.Context, instance engine.Sharing) {
 	s.mu.Lock()
-	order, done := s.check, s.checked != nil
+	order := s.check
+	done := s.checked != nil
 	s.mu.Unlock()
 	if order == nil || done {
 		return

@@ -51,10 +51,13 @@ func (s *settingsSync) setDesired(pair string, want *engine.Shared) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if pair != s.pair {
-		s.pair, s.want, s.state = pair, nil, engine.SharedState{}
-		s.check, s.checked = nil, nil
+		s.pair = pair
+		s.want = nil
+		s.state = engine.SharedState{}
+		s.check = nil
+		s.checked = nil
 	}
-	if want == nil || s.want != nil && s.want.Revision == want.Revision {
+	if want == nil || (s.want != nil && s.want.Revision == want.Revision) {
 		return
 	}
 	s.want = want
@@ -122,7 +125,8 @@ func (s *settingsSync) run(ctx context.Context) {
 	defer ticker.Stop()
 	for {
 		s.mu.Lock()
-		pair, want := s.pair, s.want
+		pair := s.pair
+		want := s.want
 		s.mu.Unlock()
 		if pair == "" {
 			disconnect()

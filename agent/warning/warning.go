@@ -42,7 +42,8 @@ func (s section) declare(code string, e effects, cause string) *Kind {
 
 // vary declares the effects that [Kind.If] selects.
 func (k *Kind) vary(condition string, e effects) *Kind {
-	k.condition, k.variant = condition, &Kind{Code: k.Code, effects: e}
+	k.condition = condition
+	k.variant = &Kind{Code: k.Code, effects: e}
 	return k
 }
 

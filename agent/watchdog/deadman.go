@@ -83,7 +83,8 @@ func (w *watch) fenceDeadline() (at lease.Instant, owed bool) {
 	}
 	m := w.host.store.Mark(w.instance.Name).Load()
 	if !w.hasFirst {
-		w.hasFirst, w.first = true, m
+		w.hasFirst = true
+		w.first = m
 	}
 	switch {
 	case m.Epoch != file.Epoch:

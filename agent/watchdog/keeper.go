@@ -111,7 +111,9 @@ func (k *Keeper) runProcess(ctx context.Context) (answers int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	pings, echoes, done := make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
+	pings := make(chan struct{}, 1)
+	echoes := make(chan struct{})
+	done := make(chan struct{})
 	var transfers sync.WaitGroup
 	transfers.Go(func() { k.sendPings(p, pings) })
 	transfers.Go(func() { readEchoes(p.Output, echoes, done) })
@@ -123,7 +125,8 @@ func (k *Keeper) runProcess(ctx context.Context) (answers int, err error) {
 	}
 	close(pings)
 	close(done)
-	_, _ = p.Input.Close(), p.Output.Close()
+	_ = p.Input.Close()
+	_ = p.Output.Close()
 	transfers.Wait()
 	return answers, err
 }

@@ -95,7 +95,8 @@ func (w *Watchdog) openDevice(options Options) error {
 		timeout = DefaultDeviceTimeout
 	}
 	d, err := openDevice(options.Device)
-	if w.unopened = nil; err != nil {
+	w.unopened = nil
+	if err != nil {
 		w.unopened = &options
 		return fmt.Errorf("the host is not restarted when the agent hangs: %w", err)
 	}
@@ -135,10 +136,11 @@ func (w *Watchdog) Turn(ctx context.Context, now time.Duration, status func() st
 		if m.begun && now-m.fed < m.interval {
 			continue
 		}
-		m.begun, m.fed = true, now
+		m.begun = true
+		m.fed = now
 		w.recordFailure(ctx, m.feed(), m.name, &m.failed)
 	}
-	if w.systemd == nil || w.lastStatus != "" && now-w.lastStatusAt < statusInterval {
+	if w.systemd == nil || (w.lastStatus != "" && now-w.lastStatusAt < statusInterval) {
 		return
 	}
 	w.lastStatusAt = now
@@ -214,7 +216,8 @@ func (w *Watchdog) Stop(ctx context.Context) {
 			w.log.ErrorContext(ctx, "watchdog not disarmed", "watchdog", m.name, "error", err)
 		}
 	}
-	w.targets, w.unopened = nil, nil
+	w.targets = nil
+	w.unopened = nil
 }
 
 // Limit returns the time from the last loop iteration until the first watchdog fires, or 0 if no timeout is known.

@@ -48,12 +48,13 @@ func (w *Wait) String() string { return w.Timeout.String() }
 // Set implements [pflag.Value].
 func (w *Wait) Set(text string) error {
 	waits, err := strconv.ParseBool(text)
-	if err != nil || !w.WasBool && text != strconv.FormatBool(waits) {
+	if err != nil || (!w.WasBool && text != strconv.FormatBool(waits)) {
 		timeout, err := time.ParseDuration(text)
 		if err != nil || timeout <= 0 {
 			return errors.New("the duration must be positive and have a unit (s, m or h), as in --wait=90s or --wait=8h")
 		}
-		waits, w.Timeout = true, timeout
+		waits = true
+		w.Timeout = timeout
 	}
 	if w.skip != nil {
 		*w.skip = !waits

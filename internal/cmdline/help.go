@@ -108,7 +108,8 @@ func olderFlags(flags *pflag.FlagSet) *pflag.FlagSet {
 	flags.VisitAll(func(f *pflag.Flag) {
 		for _, replacement := range f.Annotations[replacedBy] {
 			shown := *f
-			shown.Hidden, shown.Usage = false, "now "+replacement
+			shown.Hidden = false
+			shown.Usage = "now " + replacement
 			if f.Value.Type() == "string" {
 				value, _ := pflag.UnquoteUsage(f)
 				shown.Usage += " `" + value + "`"

@@ -42,7 +42,9 @@ func checkText(text string) error {
 	if len(text) > MaxSize {
 		return fmt.Errorf("larger than the limit of %d MiB: check that it is the right file", MaxSize>>20)
 	}
-	lines, punctuation, rescanned := 0, 0, int64(0)
+	lines := 0
+	punctuation := 0
+	rescanned := int64(0)
 	for line := range strings.Lines(text) {
 		lines++
 		if strings.HasPrefix(strings.TrimLeft(line, " "), "#") {
@@ -82,7 +84,7 @@ func (n *nesting) enterBlock(column int) {
 	for len(*n) > 0 && (*n)[len(*n)-1].column > column {
 		*n = (*n)[:len(*n)-1]
 	}
-	if len(*n) == 0 || (*n)[len(*n)-1].column != 0 && (*n)[len(*n)-1].column < column {
+	if len(*n) == 0 || ((*n)[len(*n)-1].column != 0 && (*n)[len(*n)-1].column < column) {
 		*n = append(*n, level{column: column})
 	}
 }
@@ -107,7 +109,8 @@ func (n *nesting) addToken(one, entry *token.Token) {
 func checkTokens(tokens token.Tokens, limit shape) error {
 	var open nesting
 	var previous, entry *token.Token
-	values, aliases := 0, 0
+	values := 0
+	aliases := 0
 	for _, one := range tokens {
 		if one.Type == token.CommentType {
 			continue

@@ -55,7 +55,7 @@ func (t sourceText) checkLookalikes() error {
 		first, _ := utf8.DecodeRuneInString(one.Value)
 		last, _ := utf8.DecodeLastRuneInString(one.Value)
 		for _, r := range []rune{first, last} {
-			if isBlank(r) || r == first && strings.ContainsRune(doubleQuotes+singleQuotes, r) {
+			if isBlank(r) || (r == first && strings.ContainsRune(doubleQuotes+singleQuotes, r)) {
 				return t.errorAtRune(one, r, describeLookalike(r)+"; if it is intended, put the whole value between plain quotes")
 			}
 		}
@@ -84,7 +84,7 @@ func (t sourceText) explainError(line int, syntax bool) error {
 		}
 		for n, r := range one.Value {
 			_, wide := fullWidthToASCII(r)
-			if isBlank(r) || wide || n == 0 && strings.ContainsRune(dashes, r) {
+			if isBlank(r) || wide || (n == 0 && strings.ContainsRune(dashes, r)) {
 				return t.errorAtRune(one, r, describeLookalike(r))
 			}
 		}
@@ -115,7 +115,7 @@ func isPlain(one *token.Token) bool {
 		before = before.Prev
 	}
 	return one.Type == token.StringType &&
-		(before == nil || before.Type != token.LiteralType && before.Type != token.FoldedType)
+		(before == nil || (before.Type != token.LiteralType && before.Type != token.FoldedType))
 }
 
 // isBlank reports whether a character looks like a space or is invisible, but is not whitespace in YAML.
@@ -123,23 +123,30 @@ func isBlank(r rune) bool { return r != ' ' && unicode.In(r, unicode.Zs, unicode
 
 // describeLookalike names a character and its ASCII replacement. It returns "" for other characters.
 func describeLookalike(r rune) string {
-	name, plain := "", ""
+	name := ""
+	plain := ""
 	ascii, wide := fullWidthToASCII(r)
 	switch {
 	case strings.ContainsRune("\u00a0\u2007\u202f", r):
-		name, plain = "a non-breaking space", "a plain space"
+		name = "a non-breaking space"
+		plain = "a plain space"
 	case isBlank(r) && unicode.Is(unicode.Zs, r):
-		name, plain = "a space of another width", "a plain space"
+		name = "a space of another width"
+		plain = "a plain space"
 	case isBlank(r):
 		return fmt.Sprintf("an invisible character (%U): remove it, or type the line again", r)
 	case strings.ContainsRune(doubleQuotes, r):
-		name, plain = "the typographic quote "+string(r), `"`
+		name = "the typographic quote " + string(r)
+		plain = `"`
 	case strings.ContainsRune(singleQuotes, r):
-		name, plain = "the typographic quote "+string(r), "'"
+		name = "the typographic quote " + string(r)
+		plain = "'"
 	case strings.ContainsRune(dashes, r):
-		name, plain = "the typographic dash "+string(r), "-"
+		name = "the typographic dash " + string(r)
+		plain = "-"
 	case wide:
-		name, plain = "the full-width character "+string(r), string(ascii)
+		name = "the full-width character " + string(r)
+		plain = string(ascii)
 	default:
 		return ""
 	}
@@ -172,7 +179,8 @@ func (t sourceText) errorAtRune(one *token.Token, r rune, what string) error {
 	for n := max(one.Position.Line, 1); n <= len(t.lines); n++ {
 		column := 0
 		for _, c := range t.lines[n-1] {
-			if column++; c == r && column >= from {
+			column++
+			if c == r && column >= from {
 				return positionError{n, column, what}
 			}
 		}

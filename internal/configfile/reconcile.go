@@ -141,7 +141,8 @@ func (c *cursor) visitBlock(n *ast.LiteralNode) error {
 	if !ok {
 		return c.misreadError()
 	}
-	if c.offset += length; c.offset == len(c.text) && lacksFinalNewline(c.text) {
+	c.offset += length
+	if c.offset == len(c.text) && lacksFinalNewline(c.text) {
 		value = strings.TrimSuffix(value, "\n")
 	}
 	n.Value.Value = value
@@ -152,7 +153,7 @@ func (c *cursor) visitBlock(n *ast.LiteralNode) error {
 func (c *cursor) seekPlain(text *string) error {
 	return c.seek(func(rest string) (int, bool) {
 		value, length, ok := matchWords(rest, *text)
-		if !ok || length < len(rest) && !strings.ContainsRune(whitespace+":,]}", rune(rest[length])) {
+		if !ok || (length < len(rest) && !strings.ContainsRune(whitespace+":,]}", rune(rest[length]))) {
 			return 0, false
 		}
 		*text = value
@@ -218,7 +219,8 @@ func matchWords(source, value string) (result string, length int, ok bool) {
 	var b strings.Builder
 	rest := source
 	for value != "" {
-		parsedGap, typedGap := cutGap(&value), cutGap(&rest)
+		parsedGap := cutGap(&value)
+		typedGap := cutGap(&rest)
 		word, found := matchWord(rest, value)
 		splitsWord := b.Len() > 0 && word != "" && typedGap == ""
 		if !found || splitsWord {
@@ -229,7 +231,8 @@ func matchWords(source, value string) (result string, length int, ok bool) {
 		}
 		b.WriteString(typedGap)
 		b.WriteString(word)
-		value, rest = value[len(word):], rest[len(word):]
+		value = value[len(word):]
+		rest = rest[len(word):]
 	}
 	return b.String(), len(source) - len(rest), true
 }

@@ -13,7 +13,8 @@ func suggestKeys(typed string, into reflect.Type) []string {
 	for key := range keysOf(into, map[reflect.Type]bool{}) {
 		switch d := EditDistance(typed, key); {
 		case d < least:
-			best, least = []string{key}, d
+			best = []string{key}
+			least = d
 		case d == least:
 			best = append(best, key)
 		}

@@ -83,7 +83,8 @@ func (d decoder) decodeFile(raw []byte, into any, limit shape) error {
 	if err != nil {
 		return err
 	}
-	d.aliases, d.root = aliases, reflect.TypeOf(into)
+	d.aliases = aliases
+	d.root = reflect.TypeOf(into)
 	err = d.decode(body, reflect.ValueOf(into).Elem(), "")
 	if at, ok := errors.AsType[positionError](err); ok {
 		if bad := text.explainError(at.line, false); bad != nil {

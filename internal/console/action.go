@@ -84,7 +84,8 @@ func (c *Console) resolveAction(r *http.Request) (*confirmData, error) {
 		if err != nil {
 			return nil, err
 		}
-		d.Subject, d.id = e.GetName(), e.GetId()
+		d.Subject = e.GetName()
+		d.id = e.GetId()
 	}
 	for _, one := range actionsByKind()[kind] {
 		if one.Name == r.PathValue("change") && (!one.Admin || c.options.Admin) {
@@ -108,7 +109,8 @@ func (c *Console) dryRun(r *http.Request, given, failure string) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	d.Given, d.Failure = given, failure
+	d.Given = given
+	d.Failure = failure
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	if err := d.plan(ctx, c, d); err != nil {
@@ -131,16 +133,19 @@ func (c *Console) handleAction(w http.ResponseWriter, r *http.Request) {
 		target: r.PostFormValue("target"),
 		typed:  r.PostFormValue("typed"), acceptWarnings: r.PostFormValue("accept") == "yes",
 		acceptDiscard: r.PostFormValue("discard") == "yes"}
-	if q.epoch, err = strconv.ParseUint(r.PostFormValue("epoch"), 10, 64); err != nil {
+	q.epoch, err = strconv.ParseUint(r.PostFormValue("epoch"), 10, 64)
+	if err != nil {
 		http.Error(w, "nothing was changed: the form has no epoch", http.StatusBadRequest)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
 	defer cancel()
-	result, failure := actionResult{}, ""
+	result := actionResult{}
+	failure := ""
 	switch {
 	case !utf8.ValidString(q.reason):
-		failure, q.reason = "The reason is not valid UTF-8: type it again.", ""
+		failure = "The reason is not valid UTF-8: type it again."
+		q.reason = ""
 	case d.Reason && q.reason == "":
 		failure = "Enter a reason, for the next person on call."
 	case d.Typed != "" && q.typed != q.target:

@@ -35,7 +35,8 @@ func (c *Console) explainCluster(ctx context.Context, d *confirmData) (view.Clus
 func planForce(ctx context.Context, c *Console, d *confirmData) error {
 	m, err := c.explainCluster(ctx, d)
 	d.Target = m.FindHostOff()
-	if d.May = d.Target != ""; !d.May {
+	d.May = d.Target != ""
+	if !d.May {
 		d.Effect = "No node is waiting for a partner that is off."
 		return err
 	}
@@ -63,7 +64,8 @@ func handoverAction(policy witnessv1.Handover) action {
 			m, err := c.explainCluster(ctx, d)
 			d.Effect = "With " + name + ", " + view.HandoverEffect(policy) + "."
 			if next, ok := nextHandover(m); next == policy && !ok {
-				d.May, d.Effect = false, m.GetHolder()+" has the vote without a time limit. Wait until both nodes are back."
+				d.May = false
+				d.Effect = m.GetHolder() + " has the vote without a time limit. Wait until both nodes are back."
 			}
 			return err
 		},

@@ -54,7 +54,8 @@ func campaignActions() []action {
 			m, err := c.fetchCampaign(ctx, d.id)
 			d.Effect = "Steps in progress finish, and no new ones start. Nothing is rolled back: a host stays drained " +
 				"until it is undrained."
-			d.Plan, d.May = view.Steps(m).Clean(), m.GetOutcome() == nil
+			d.Plan = view.Steps(m).Clean()
+			d.May = m.GetOutcome() == nil
 			return err
 		},
 		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {

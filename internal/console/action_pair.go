@@ -147,9 +147,11 @@ func drillAction(name, title string, degree witnessv1.DrillDegree) action {
 			}
 			c.setPairState(d, a.GetPair())
 			r := view.RehearsalOf(a)
-			d.Effect, d.Steps = "This is a drill "+r.How+": "+r.Cost+".", r.Steps
+			d.Effect = "This is a drill " + r.How + ": " + r.Cost + "."
+			d.Steps = r.Steps
 			d.Question = questionOf(a.GetPair(), a.GetVerdict())
-			d.May, d.Target = a.GetVerdict().GetOk(), a.GetPair().GetPrimary()
+			d.May = a.GetVerdict().GetOk()
+			d.Target = a.GetPair().GetPrimary()
 			return nil
 		},
 		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {

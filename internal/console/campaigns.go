@@ -50,7 +50,8 @@ func (c *Console) campaignRow(m *witnessv1.Campaign) campaignRow {
 		Progress: table.Cell{Text: view.Progress(m), Style: view.CampaignStyle(m)}, Steps: view.Steps(m).Clean(),
 	}
 	if over := len(o.Steps.Rows) - pageSize; over > 0 {
-		o.Steps.Rows, o.More = o.Steps.Rows[:pageSize], over
+		o.Steps.Rows = o.Steps.Rows[:pageSize]
+		o.More = over
 	}
 	return o
 }

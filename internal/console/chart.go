@@ -122,7 +122,8 @@ func (u unit) formatSample(v float64) string {
 }
 
 func (c *Console) drawCharts(p *witnessv1.Pair, w sampleWindow, events []*witnessv1.Event) charts {
-	start, length := w.first.Start().In(c.view.Zone), time.Duration(len(w.samples))*samples.Interval
+	start := w.first.Start().In(c.view.Zone)
+	length := time.Duration(len(w.samples)) * samples.Interval
 	times := make([]string, len(w.samples))
 	for i := range times {
 		times[i] = start.Add(time.Duration(i) * samples.Interval).Format("15:04:05 MST")
@@ -192,7 +193,8 @@ func (c *Console) markOutages(w sampleWindow, events []*witnessv1.Event) (marks 
 	position := func(t time.Time) float64 { return float64(t.Sub(w.first.Start())) / float64(samples.Interval) }
 	for _, e := range events {
 		figures, found := outageEndedBy(e)
-		end, length := e.GetAt().AsTime(), time.Duration(figures.OutageMs)*time.Millisecond
+		end := e.GetAt().AsTime()
+		length := time.Duration(figures.OutageMs) * time.Millisecond
 		if !found || position(end) < 0 {
 			continue
 		}
@@ -267,7 +269,8 @@ func (c chart) withLines(u unit, times []string, lines ...line) chart {
 	}
 	step := (len(times) + maxTooltips - 1) / maxTooltips
 	for x := 0; x < len(times); x += step {
-		width, texts := min(step, len(times)-x), []string{times[x]}
+		width := min(step, len(times)-x)
+		texts := []string{times[x]}
 		for _, l := range c.Lines {
 			texts = append(texts, l.Name+": "+u.formatSample(slices.Max(l.samples[x:x+width])))
 		}

@@ -30,7 +30,8 @@ func (c *Console) pollClusters(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	a, err := c.adminClient().ListClusters(ctx, &witnessv1.ListClustersRequest{Stale: p.lacksLeader()})
-	next, stale := p.clusters, a.GetAsOf().GetStale()
+	next := p.clusters
+	stale := a.GetAsOf().GetStale()
 	if err == nil { // otherwise the old list ages; a witness of an earlier release has none
 		next = clusterCache{list: view.ClustersOf(a.GetClusters(), stale), recorded: view.ClustersOf(a.GetClusters(), true)}
 		if !stale {

@@ -29,7 +29,8 @@ func summarizeClusters(p *snapshot) (o clusterOverview) {
 	o.All, o.Down = len(p.listClusters()), len(p.filterClusters(view.Cluster.Down))
 	o.Unprotected = o.All - len(p.filterClusters(view.Cluster.Protected))
 	rows := p.listClusters()
-	o.Rows, o.More = rows[:min(len(rows), overviewRows)], len(rows) > overviewRows
+	o.Rows = rows[:min(len(rows), overviewRows)]
+	o.More = len(rows) > overviewRows
 	switch {
 	case p.lacksLeader():
 		o.Survives = table.Cell{Text: "no, no vote can move while the witness has no leader", Style: table.Bad}
@@ -76,7 +77,8 @@ type clusterData struct {
 
 // clusterPage shows which nodes have quorum, whether the cluster can lose one, and what to do.
 func (c *Console) clusterPage(r *http.Request) (page, error) {
-	name, d := r.PathValue("cluster"), clusterData{}
+	name := r.PathValue("cluster")
+	d := clusterData{}
 	stale := c.awaitSnapshot(r.Context()).lacksLeader()
 	a, err := c.fetchCluster(r.Context(), name, stale)
 	if code := status.Code(err); !stale && (code == codes.Unavailable || code == codes.DeadlineExceeded) {
@@ -97,7 +99,8 @@ func (c *Console) clusterPage(r *http.Request) (page, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	events, err := c.fetchEvents(ctx, d.GetId())
-	if d.Events = c.eventRows(events); err != nil {
+	d.Events = c.eventRows(events)
+	if err != nil {
 		d.Trouble = errorText(err)
 	}
 	return page{Template: "cluster", Title: d.GetName(), Data: d}, nil

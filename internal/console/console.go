@@ -136,7 +136,7 @@ func (c *Console) awaitSnapshot(ctx context.Context) *snapshot {
 		if p.asOf == nil { // without a leader, readRecords follows the error
 			return p.streamError != "" && p.statusPolled && !p.lacksLeader()
 		}
-		return p.statusPolled && (p.clusters.polled || !p.hasClusters()) || p.streamError != ""
+		return (p.statusPolled && (p.clusters.polled || !p.hasClusters())) || p.streamError != ""
 	}
 	if c.isIdle() && c.cachedSnapshot().statusPolled {
 		// An error may be from before the idle time, or from one node only, so it does not end the wait.

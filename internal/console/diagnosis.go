@@ -31,13 +31,15 @@ func diagnoseAll(seen *snapshot, worstFirst []*entry) (list []diagnosis) {
 	if seen.isCurrent() {
 		for _, e := range worstFirst[:min(len(worstFirst), maxDiagnoses)] {
 			for _, d := range diagnosePair(seen, e) {
-				d.Title, d.Path = e.GetName(), "/pairs/"+e.GetName()
+				d.Title = e.GetName()
+				d.Path = "/pairs/" + e.GetName()
 				list = append(list, d)
 			}
 		}
 	}
 	for _, d := range diagnoseWitness(seen) {
-		d.Title, d.Path = "Witness", "/witness"
+		d.Title = "Witness"
+		d.Path = "/witness"
 		list = append(list, d)
 	}
 	slices.SortStableFunc(list, func(a, b diagnosis) int { return cmp.Compare(a.Level, b.Level) })

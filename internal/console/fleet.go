@@ -27,7 +27,9 @@ func countFleet(p *snapshot, clusters clusterOverview) (tiles []tile) {
 	add := func(h health, name, about string) {
 		t := tile{name, formatCount(counts[h]), about, pairsPath("is=" + h.String()), h.Style()}
 		if !p.isCurrent() {
-			t.Value, t.Path, t.Style = "?", "/pairs", table.Faint
+			t.Value = "?"
+			t.Path = "/pairs"
+			t.Style = table.Faint
 		} else if counts[h] == 0 {
 			t.Style = table.Faint
 		}
@@ -45,7 +47,8 @@ func countFleet(p *snapshot, clusters clusterOverview) (tiles []tile) {
 	if clusters.All > 0 {
 		t := tile{"Clusters ready", "?", "of " + plural(clusters.All, "cluster", "clusters"), "/clusters", table.Faint}
 		if p.knowsClusters() {
-			t.Value, t.Style = formatCount(clusters.All-clusters.Unprotected), clusters.Survives.Style
+			t.Value = formatCount(clusters.All - clusters.Unprotected)
+			t.Style = clusters.Survives.Style
 		}
 		if clusters.Down > 0 {
 			t.Style = table.Bad
@@ -54,7 +57,8 @@ func countFleet(p *snapshot, clusters clusterOverview) (tiles []tile) {
 	}
 	nodes := tile{"Witness nodes", "?", "no known quorum", "/witness", table.Bad}
 	if v := view.Voters(p.status); p.isTrusted() {
-		nodes.Value, nodes.Style = formatCount(v.Active), view.Quorum(p.status).Style
+		nodes.Value = formatCount(v.Active)
+		nodes.Style = view.Quorum(p.status).Style
 		nodes.About = "of " + formatCount(v.Total) + ", leader " + p.status.GetLeader()
 	} else if p.knowsNodes() && p.lacksLeader() {
 		up := 0
@@ -145,7 +149,9 @@ func countSessions(p *snapshot) string {
 }
 
 func (s *site) addHost(m *hostSummary) {
-	s.All, s.Primaries, s.worst = s.All+1, s.Primaries+m.Primaries, max(s.worst, m.health)
+	s.All = s.All + 1
+	s.Primaries = s.Primaries + m.Primaries
+	s.worst = max(s.worst, m.health)
 	switch {
 	case len(s.Named) < mapNamedHosts:
 		s.Named = append(s.Named, drawHost(m))

@@ -49,7 +49,11 @@ func summarizeHosts(p *snapshot) []*hostSummary {
 	for _, m := range all {
 		switch {
 		case !current:
-			m.Silent, m.Heard, m.health, m.Down, m.Unprotected = false, false, healthUnknown, 0, 0
+			m.Silent = false
+			m.Heard = false
+			m.health = healthUnknown
+			m.Down = 0
+			m.Unprotected = 0
 		case m.Silent:
 			m.health = healthDown
 		case m.Cluster != "" && !p.knowsClusters() && m.health < healthWarned:
@@ -103,7 +107,7 @@ func (m *hostSummary) addCluster(c view.Cluster) {
 	m.AddCluster(c)
 	m.health = max(m.health, classifyCluster(c))
 	for _, w := range c.GetWarnings() {
-		m.Certificate = m.Certificate || w.GetHost() == m.Name && w.GetCode() == "certificate"
+		m.Certificate = m.Certificate || (w.GetHost() == m.Name && w.GetCode() == "certificate")
 	}
 }
 
@@ -216,7 +220,8 @@ func (m *hostSummary) groupMessages() []hostMessage {
 		text = table.Clean(text)
 		i := slices.IndexFunc(list, func(s hostMessage) bool { return s.Text == text })
 		if i < 0 {
-			i, list = len(list), append(list, hostMessage{Text: text, Class: cssClass(style)})
+			i = len(list)
+			list = append(list, hostMessage{Text: text, Class: cssClass(style)})
 		}
 		list[i].Pairs = append(list[i].Pairs, pair)
 	}

@@ -34,7 +34,8 @@ type incidentRecord struct {
 const leadUpInterval = 10 * time.Minute
 
 func (c *Console) loadIncident(r *http.Request) (*incidentRecord, error) {
-	id, name := r.PathValue("procedure"), r.URL.Query().Get("pair")
+	id := r.PathValue("procedure")
+	name := r.URL.Query().Get("pair")
 	e := c.awaitSnapshot(r.Context()).findPair(name)
 	if e == nil {
 		return nil, &notFoundError{"there is no pair " + name + " visible to you; it may have been removed"}
@@ -131,7 +132,8 @@ func (c *Console) incidentPage(r *http.Request) (page, error) {
 	decision := a.decisionEvent()
 	d.Decision = c.newTitledEvent(decision)
 	_, d.Rule = promotionRule(a, decision)
-	d.At, d.What = c.formatTime(decision.GetAt().AsTime()), decision.GetHost()+" became primary of "+d.Pair
+	d.At = c.formatTime(decision.GetAt().AsTime())
+	d.What = decision.GetHost() + " became primary of " + d.Pair
 	d.By, d.Cost, d.Timeline = detectedBy(a, decision), a.impactText(), c.drawTimeline(a)
 	d.Lossy, d.Saved = a.promotesReplica() && decision.GetKind() == "PROMOTED", c.eventRows(a.saved)
 	if a.promotesReplica() && !d.Lossy {

@@ -59,7 +59,8 @@ func (p *snapshot) incidentVersion() (sum int64) {
 
 // readIncidents refreshes the snapshot's history if necessary, and returns it.
 func (c *Console) readIncidents(ctx context.Context, p *snapshot) history {
-	h, version := p.history, p.incidentVersion()
+	h := p.history
+	version := p.incidentVersion()
 	if h.version == version && clock.Since(h.read) < incidentsInterval {
 		return h
 	}
@@ -111,11 +112,12 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 		rows = append(rows, recordedIncident(i))
 	}
 	for _, e := range p.pairs {
-		k, q := e.GetCost(), e.GetPolicy()
+		k := e.GetCost()
+		q := e.GetPolicy()
 		unplanned := k.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER ||
 			k.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED || view.PromotesReplica(k.GetKind())
 		drill := k.GetProcedure()[:max(0, strings.LastIndexByte(k.GetProcedure(), '-'))]
-		if !unplanned || listed[k.GetProcedure()] || view.OfDrill(drill) && listed[drill] {
+		if !unplanned || listed[k.GetProcedure()] || (view.OfDrill(drill) && listed[drill]) {
 			continue
 		}
 		rows = append(rows, incidentRow{
@@ -143,20 +145,24 @@ func recordedIncident(i view.Incident) incidentRow {
 	}
 	switch i.Kind {
 	case view.IncidentOutage:
-		r.What, r.Path = "outage of "+i.Host+", no failover", ""
+		r.What = "outage of " + i.Host + ", no failover"
+		r.Path = ""
 		r.Cost = cmp.Or(oldtext.Impact(r.Cost), r.Cost) // the event has the cause
 		return r
 	case view.BreakGlass:
-		r.What, r.Path = i.Kind, ""
+		r.What = i.Kind
+		r.Path = ""
 		r.Cost = "outage and loss unknown; " + oldtext.TrimTitle(r.Cost, i.Kind)
 	case view.ForcedPromotion:
 		r.What = i.Kind + " of " + i.Host
 	case view.Drill:
-		r.What, r.Path = "drill: failover from "+i.Host, ""
+		r.What = "drill: failover from " + i.Host
+		r.Path = ""
 	default:
 		r.Cost = cmp.Or(oldtext.Impact(r.Cost), r.Cost)
 	}
-	if r.Lost = i.LossMs > 0 || i.LossMore; i.Measured && !r.Lost {
+	r.Lost = i.LossMs > 0 || i.LossMore
+	if i.Measured && !r.Lost {
 		downtime := formatText(view.IncidentDowntime(i))
 		r.Cost = downtime + " without a primary, no logged commit lost"
 		if i.Unexamined {

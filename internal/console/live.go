@@ -13,7 +13,8 @@ const keepaliveInterval = 2 * time.Second
 func (c *Console) streamChanges(w http.ResponseWriter, r *http.Request) {
 	out := http.NewResponseController(w)
 	// The stream lasts until the browser disconnects, so the server's timeouts must not apply.
-	_, _ = out.SetReadDeadline(time.Time{}), out.SetWriteDeadline(time.Time{})
+	_ = out.SetReadDeadline(time.Time{})
+	_ = out.SetWriteDeadline(time.Time{})
 	w.Header().Set("Content-Type", "text/event-stream")
 	for {
 		_, changed := c.subscribe()

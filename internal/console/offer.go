@@ -23,7 +23,8 @@ type button struct{ Action, Label string }
 
 // offerActions selects a pair's actions by the witness's dry runs.
 func (c *Console) offerActions(ctx context.Context, explained *witnessv1.ExplainPairResponse) (o offers) {
-	p, switchover := explained.GetPair(), question{}
+	p := explained.GetPair()
+	switchover := question{}
 	for _, verdict := range explained.GetVerdicts() {
 		if verdict.GetAsked() == "SWITCHOVER" {
 			switchover = questionOf(p, verdict)

@@ -44,7 +44,8 @@ func (c *Console) pairRows(list []*entry) []row {
 			if e.Down() {
 				r.Note = table.Clean(view.Diagnose(e.Pair, nil).Why)
 			}
-			r.Since, r.Lag = stateDuration(e), view.DescribeMirrorLag(e.Pair)
+			r.Since = stateDuration(e)
+			r.Lag = view.DescribeMirrorLag(e.Pair)
 		}
 		rows = append(rows, r)
 	}
@@ -132,7 +133,9 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	if p.isCurrent() {
 		others = p.filterPairs(func(e *entry) bool { return e.health < healthWarned })
 	} else {
-		d.Down, d.Unprotected, d.Warned = 0, shortList{}, shortList{}
+		d.Down = 0
+		d.Unprotected = shortList{}
+		d.Warned = shortList{}
 	}
 	all := summarizeHosts(p)
 	d.Others, d.Tiles, d.Map = c.newShortList(others, "/pairs"), countFleet(p, d.Clusters), drawSiteMap(p, all)
@@ -156,7 +159,8 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 // headlineCell is green only if every pair and cluster is known to be up and protected, and every node is active.
 func headlineCell(p *snapshot, d overviewData) table.Cell {
 	c := table.Cell{Text: "Nothing is down", Style: table.Good}
-	voters, subjects := view.Voters(p.status), "pairs"
+	voters := view.Voters(p.status)
+	subjects := "pairs"
 	if p.hasClusters() {
 		subjects = "pairs and clusters"
 	}

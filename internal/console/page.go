@@ -166,7 +166,7 @@ func (c *Console) renderPage(w http.ResponseWriter, r *http.Request, p page) {
 		if s.Path == "/clusters" && !now.hasClusters() {
 			continue
 		}
-		s.Here = s.Path == r.URL.Path || s.Path != "/" && strings.HasPrefix(r.URL.Path, s.Path+"/")
+		s.Here = s.Path == r.URL.Path || (s.Path != "/" && strings.HasPrefix(r.URL.Path, s.Path+"/"))
 		p.Screens = append(p.Screens, s)
 	}
 	p.Down = len(now.filterPairs((*entry).Down)) + len(now.filterClusters(view.Cluster.Down))
@@ -175,9 +175,12 @@ func (c *Console) renderPage(w http.ResponseWriter, r *http.Request, p page) {
 	if now.asOf == nil {
 		p.At = ""
 	}
-	p.Witness, p.Zone, p.Warning = c.witnessName(now), c.zoneName, c.options.Warning
+	p.Witness = c.witnessName(now)
+	p.Zone = c.zoneName
+	p.Warning = c.options.Warning
 	p.Receipt = c.confirmChange(r, p.events)
-	p.Changes, p.Token = c.options.By != "" && now.isTrusted(), c.guard.token
+	p.Changes = c.options.By != "" && now.isTrusted()
+	p.Token = c.guard.token
 	var b bytes.Buffer
 	if err := c.pages[p.Template].Execute(&b, p); err != nil {
 		http.Error(w, "render the page: "+err.Error(), http.StatusInternalServerError)

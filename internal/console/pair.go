@@ -86,7 +86,8 @@ func (c *Console) pairPage(r *http.Request) (page, error) {
 	if c.cachedSnapshot().isCurrent() { // otherwise the page would wait for a leader
 		e = c.addVerdicts(r.Context(), &d, e)
 	}
-	p, seen := e.Pair, c.cachedSnapshot()
+	p := e.Pair
+	seen := c.cachedSnapshot()
 	d.row = c.pairRows([]*entry{e})[0]
 	d.Failover, d.Why = failoverAnswer(p, seen)
 	d.Connect = view.ConnectionString(p)
@@ -97,7 +98,8 @@ func (c *Console) pairPage(r *http.Request) (page, error) {
 		d.Writer = table.Cell{Text: "unknown: the recorded primary is " + p.GetPrimary(), Style: table.Warn}
 		d.Replication = table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
 	}
-	d.Safeguards, d.ReplicaTable = append(view.Targets(p), view.Safeguards(p)...), view.Replicas(p)
+	d.Safeguards = append(view.Targets(p), view.Safeguards(p)...)
+	d.ReplicaTable = view.Replicas(p)
 	d.Topology, d.Diagnoses = drawTopology(p, seen), diagnosePair(seen, e)
 	d.Labels, d.Record = p.GetLabels(), c.view.Record(p)
 	if p.GetDrill() != nil {
@@ -158,10 +160,13 @@ func (c *Console) addVerdicts(ctx context.Context, d *pairData, e *entry) *entry
 
 // addReports adds what only current host reports can tell.
 func (d *pairData) addReports(p *witnessv1.Pair) {
-	d.Writer, d.Replication = view.Writer(p), view.Replication(p)
-	d.Remarks, d.Databases = view.Remarks(p), view.DatabasesOf(p, view.Choice{})
+	d.Writer = view.Writer(p)
+	d.Replication = view.Replication(p)
+	d.Remarks = view.Remarks(p)
+	d.Databases = view.DatabasesOf(p, view.Choice{})
 	if lines := view.Hosts(p); len(p.GetHosts()) > 0 {
-		d.Titles, d.Hosts = lines[0].Cells, slices.DeleteFunc(lines[1:], isEmptyRow)
+		d.Titles = lines[0].Cells
+		d.Hosts = slices.DeleteFunc(lines[1:], isEmptyRow)
 	}
 	if p.GetFailoverReady() && len(d.Remarks) > 0 && !d.Remarks[0].Critical() {
 		d.Note = "" // the list of warnings repeats it
@@ -171,7 +176,10 @@ func (d *pairData) addReports(p *witnessv1.Pair) {
 // dropReports returns a pair as in a stale response: only its record.
 func dropReports(p *witnessv1.Pair) *witnessv1.Pair {
 	p = proto.CloneOf(p)
-	p.AsOf, p.Hosts, p.Estimate, p.FailoverReady = &witnessv1.AsOf{Stale: true}, nil, nil, false
+	p.AsOf = &witnessv1.AsOf{Stale: true}
+	p.Hosts = nil
+	p.Estimate = nil
+	p.FailoverReady = false
 	p.Condition = nil
 	for _, c := range p.GetReplicas() {
 		c.Host = nil
@@ -239,7 +247,8 @@ func (c *Console) epochRows(p *witnessv1.Pair, events []*witnessv1.Event) []epoc
 			if e.GetKind() == "PROMOTED" && e.GetProcedure() != "" {
 				one.Incident = incidentPath(e.GetProcedure(), p.GetName())
 			}
-			list, from = append(list, one), append(from, e.GetAt().AsTime())
+			list = append(list, one)
+			from = append(from, e.GetAt().AsTime())
 		}
 	}
 	for i := range len(list) - 1 {

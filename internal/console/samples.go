@@ -50,7 +50,8 @@ func (c *Console) loadCharts(ctx context.Context, p *witnessv1.Pair, seen *snaps
 func (w *sampleWindow) fitToData() bool {
 	i := slices.IndexFunc(w.samples, func(s *witnessv1.PairSample) bool { return s != nil })
 	if i >= 0 {
-		w.first, w.samples = w.first+samples.Bucket(i), w.samples[i:]
+		w.first = w.first + samples.Bucket(i)
+		w.samples = w.samples[i:]
 	}
 	return i >= 0
 }

@@ -86,15 +86,18 @@ func newEntry(p *witnessv1.Pair, before *entry) *entry {
 	if e.Down() && !view.PrimaryUnreachable(p) && p.GetProcedure() == nil {
 		e.Since = time.Time{} // it may be the start of a pause, and the response does not date this outage
 	}
-	same := before != nil && (before.State.Word == e.State.Word || before.Down() && e.Down())
+	same := before != nil && (before.State.Word == e.State.Word || (before.Down() && e.Down()))
 	switch {
 	case same && (e.Since.IsZero() || before.Since.Before(e.Since)): // a new leader has no older reports
-		e.Since, e.AtLeast = before.Since, before.AtLeast
+		e.Since = before.Since
+		e.AtLeast = before.AtLeast
 	case e.Since.IsZero():
-		e.Since, e.AtLeast = p.GetAsOf().GetAt().AsTime(), before == nil
+		e.Since = p.GetAsOf().GetAt().AsTime()
+		e.AtLeast = before == nil
 	}
 	if before != nil && before.sameTags(e) {
-		e.tags, e.text = before.tags, before.text
+		e.tags = before.tags
+		e.text = before.text
 		return e
 	}
 	e.tags = []string{"state=" + strings.ReplaceAll(strings.ToLower(e.State.Word), " ", "-")}

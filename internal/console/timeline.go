@@ -56,8 +56,10 @@ func (a *incidentRecord) measuredOutage() (outage time.Duration, atLeast bool) {
 // listPhases returns the phases that the events show, and when the procedure began and ended. A phase without an end
 // has a zero time there.
 func (a *incidentRecord) listPhases() (phases []phase, start, end time.Time) {
-	start, end = a.events[0].GetAt().AsTime(), a.events[len(a.events)-1].GetAt().AsTime()
-	promoted, done := findEvent(a.events, "PROMOTED"), findEvent(a.events, "PROCEDURE_DONE")
+	start = a.events[0].GetAt().AsTime()
+	end = a.events[len(a.events)-1].GetAt().AsTime()
+	promoted := findEvent(a.events, "PROMOTED")
+	done := findEvent(a.events, "PROCEDURE_DONE")
 	if promoted == nil {
 		return []phase{newPhase("No promotion", table.Warn, start, end)}, start, end
 	}
@@ -71,7 +73,8 @@ func (a *incidentRecord) listPhases() (phases []phase, start, end time.Time) {
 			if atLeast {
 				down.Length = "at least " + down.Length
 			}
-			phases, start = append(phases, down), slices.MinFunc([]time.Time{start, down.from}, time.Time.Compare)
+			phases = append(phases, down)
+			start = slices.MinFunc([]time.Time{start, down.from}, time.Time.Compare)
 		}
 	}
 	if start.Before(decided) {
@@ -111,12 +114,15 @@ func (c *Console) drawTimeline(a *incidentRecord) timeline {
 	}
 	for i := range phases {
 		p := &phases[i]
-		from, to := percent(p.from), percent(p.to)
-		if p.Continues = p.to.IsZero() || p.to.Sub(start) > ticks*step; p.Continues {
+		from := percent(p.from)
+		to := percent(p.to)
+		p.Continues = p.to.IsZero() || p.to.Sub(start) > ticks*step
+		if p.Continues {
 			to = 100
 		}
 		const minWidth = 0.5 // keeps an instant visible
-		p.X, p.Width = fmt.Sprintf("%.1f%%", from), fmt.Sprintf("%.1f%%", max(to-from, minWidth))
+		p.X = fmt.Sprintf("%.1f%%", from)
+		p.Width = fmt.Sprintf("%.1f%%", max(to-from, minWidth))
 	}
 	return t
 }

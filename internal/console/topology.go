@@ -38,8 +38,10 @@ func drawTopology(p *witnessv1.Pair, seen *snapshot) topology {
 			box.State.Style = table.Faint
 			return box
 		}
-		if box.Unreachable = !isReachable(p, c.Host); !box.Unreachable && c.State.Style == table.Bad {
-			box.State.Style, box.State.Text = table.Warn, "host up, "+c.State.Text
+		box.Unreachable = !isReachable(p, c.Host)
+		if !box.Unreachable && c.State.Style == table.Bad {
+			box.State.Style = table.Warn
+			box.State.Text = "host up, " + c.State.Text
 		}
 		box.Data, box.Best = compareData(p, c.Host)
 		return box
@@ -112,20 +114,26 @@ func drawNode(seen *snapshot, n *witnessv1.NodeStatus) nodeChip {
 	chip := nodeChip{Name: n.GetId(), Style: table.Warn}
 	switch active := view.TakesPart(seen.status, n); {
 	case !seen.knowsNodes():
-		chip.State, chip.Style = "unknown", table.Faint
+		chip.State = "unknown"
+		chip.Style = table.Faint
 	case active && n.GetId() == seen.status.GetLeader():
-		chip.State, chip.Style = "leader", table.Plain
+		chip.State = "leader"
+		chip.Style = table.Plain
 	case active:
-		chip.State, chip.Style = "follower", table.Plain
+		chip.State = "follower"
+		chip.Style = table.Plain
 	case !n.GetReachable():
-		chip.State, chip.Style, chip.Unreachable = "unreachable", table.Bad, true
+		chip.State = "unreachable"
+		chip.Style = table.Bad
+		chip.Unreachable = true
 	case seen.status.GetLeader() == "":
 		chip.State = "up, no leader"
 	default:
 		chip.State = "up, inactive"
 	}
 	if style, found := view.ProblemStyle(n); found && chip.Style == table.Plain {
-		chip.State, chip.Style = chip.State+", has a problem", style
+		chip.State = chip.State + ", has a problem"
+		chip.Style = style
 	}
 	return chip
 }

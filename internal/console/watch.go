@@ -132,7 +132,12 @@ func (c *Console) followPairs(ctx context.Context) {
 		all := slices.SortedFunc(maps.Values(current), func(a, b *entry) int {
 			return strings.Compare(a.GetName(), b.GetName())
 		})
-		c.updateSnapshot(func(p *snapshot) { p.pairs, p.asOf, p.received, p.streamError = all, m.GetAsOf(), clock.Now(), "" })
+		c.updateSnapshot(func(p *snapshot) {
+			p.pairs = all
+			p.asOf = m.GetAsOf()
+			p.received = clock.Now()
+			p.streamError = ""
+		})
 	}
 	if errors.Is(context.Cause(attempt), errStreamIdle) {
 		err = errStreamIdle
@@ -175,7 +180,9 @@ func (c *Console) readRecords(ctx context.Context) {
 	}
 	c.updateSnapshot(func(p *snapshot) {
 		if !p.isCurrent() {
-			p.pairs, p.asOf, p.received = pairs, a.GetAsOf(), clock.Now()
+			p.pairs = pairs
+			p.asOf = a.GetAsOf()
+			p.received = clock.Now()
 		}
 	})
 }
@@ -193,8 +200,10 @@ func (c *Console) pollStatus(ctx context.Context) {
 	set := func(s *witnessv1.GetStatusResponse, alone bool) {
 		if ctx.Err() == nil { // a request that the console canceled is not a failure of the witness
 			c.updateSnapshot(func(p *snapshot) {
-				p.status, p.alone, p.statusReceived, p.statusPolled = s, alone, clock.Now(),
-					true
+				p.status = s
+				p.alone = alone
+				p.statusReceived = clock.Now()
+				p.statusPolled = true
 			})
 		}
 	}

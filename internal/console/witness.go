@@ -26,7 +26,8 @@ type witnessData struct {
 // witnessPage shows the nodes and their warnings.
 func (c *Console) witnessPage(r *http.Request) (page, error) {
 	p := c.awaitSnapshot(r.Context())
-	s, alone := p.status, p.alone
+	s := p.status
+	alone := p.alone
 	if !p.hasRecentStatus() {
 		var err error
 		if s, err = c.fetchStatus(r.Context(), true, requestTimeout); err != nil {
@@ -47,7 +48,8 @@ func (c *Console) describeExpiry(s *witnessv1.GetStatusResponse) (text string) {
 	var first time.Time
 	for _, n := range s.GetNodes() {
 		if at := n.GetCertificateExpires(); at != nil && (text == "" || at.AsTime().Before(first)) {
-			first, text = at.AsTime(), c.formatTime(at.AsTime())+", on "+n.GetId()
+			first = at.AsTime()
+			text = c.formatTime(at.AsTime()) + ", on " + n.GetId()
 		}
 	}
 	return text

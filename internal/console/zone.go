@@ -14,13 +14,15 @@ const (
 // inBrowserZone returns the console with the time zone that the parameter tz selects, or selected earlier. An empty or
 // unknown name selects the console's own zone.
 func (c *Console) inBrowserZone(w http.ResponseWriter, r *http.Request) *Console {
-	name, chosen := r.URL.Query().Get("tz"), r.URL.Query().Has("tz")
+	name := r.URL.Query().Get("tz")
+	chosen := r.URL.Query().Has("tz")
 	if cookie, err := r.Cookie(zoneCookie); err == nil && !chosen {
 		name = cookie.Value
 	}
 	zone, err := time.LoadLocation(name)
 	if err != nil || name == "" {
-		name, zone = "", c.options.Zone
+		name = ""
+		zone = c.options.Zone
 	}
 	if chosen {
 		http.SetCookie(w, &http.Cookie{
@@ -29,7 +31,8 @@ func (c *Console) inBrowserZone(w http.ResponseWriter, r *http.Request) *Console
 		})
 	}
 	local := *c
-	local.view.Zone, local.zoneName = zone, name
+	local.view.Zone = zone
+	local.zoneName = name
 	return &local
 }
 

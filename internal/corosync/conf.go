@@ -91,7 +91,8 @@ func parseLine(text, section string) (line, error) {
 		return l, nil
 	case strings.Contains(content, "{"): // even in a value
 		l.kind = openLine
-		if name, l.value, _ = strings.Cut(content, "{"); l.value != "" {
+		name, l.value, _ = strings.Cut(content, "{")
+		if l.value != "" {
 			return l, errors.New("text after an opening brace")
 		}
 	case strings.Contains(content, ":"):

@@ -18,7 +18,8 @@ func (f File) set(path, value string) File {
 	lines := slices.Clone(f.lines)
 	l := &lines[i]
 	end := len(strings.TrimRight(l.text, " \t\r\n"))
-	l.text, l.value = l.text[:end-len(l.value)]+value+l.text[end:], value
+	l.text = l.text[:end-len(l.value)] + value + l.text[end:]
+	l.value = value
 	return File{lines}
 }
 
@@ -32,7 +33,8 @@ func (f File) remove(path string) File {
 // insert adds lines with the same path to the end of their section, with the file's indentation and line ending.
 func (f File) insert(added ...line) File {
 	section, _ := splitPath(added[0].path)
-	at, indent := len(f.lines), ""
+	at := len(f.lines)
+	indent := ""
 	if section != "" {
 		if f.findLast(closeLine, section) < 0 {
 			_, name := splitPath(section)
@@ -42,7 +44,8 @@ func (f File) insert(added ...line) File {
 		at = f.findLast(closeLine, section)
 		indent = f.lines[at].indent() + f.indentStep()
 	}
-	lines, ending := slices.Clone(f.lines), "\n"
+	lines := slices.Clone(f.lines)
+	ending := "\n"
 	if at > 0 {
 		switch previous := &lines[at-1].text; {
 		case strings.HasSuffix(*previous, "\r\n"):

@@ -29,7 +29,8 @@ func (c CAExpiry) Warning(at time.Time) string {
 	if at.Before(c.RenewBy) {
 		return ""
 	}
-	kind, verb := "intermediate", "expires"
+	kind := "intermediate"
+	verb := "expires"
 	if c.Root {
 		kind = "root"
 	}
@@ -133,7 +134,8 @@ func longestLivedPath(leaf *x509.Certificate, intermediates, trusted []*x509.Cer
 	originals := map[*x509.Certificate]*x509.Certificate{}
 	undated := func(c *x509.Certificate) *x509.Certificate {
 		clone := *c
-		clone.NotBefore, clone.NotAfter = leaf.NotAfter, leaf.NotAfter
+		clone.NotBefore = leaf.NotAfter
+		clone.NotAfter = leaf.NotAfter
 		originals[&clone] = c
 		return &clone
 	}

@@ -52,7 +52,8 @@ func (f Files) read(known *material) (*material, error) {
 	sum := sha256.New()
 	for n, path := range []string{f.Cert, f.Key, f.CA} {
 		var err error
-		if raw[n], err = configfile.Read(path); err != nil {
+		raw[n], err = configfile.Read(path)
+		if err != nil {
 			return nil, fmt.Errorf("read certificates: %w", err)
 		}
 		sum.Write(binary.BigEndian.AppendUint64(nil, uint64(len(raw[n]))))
@@ -93,10 +94,12 @@ func (m *material) readPair(cert, key []byte) (err error) {
 	if _, err = decodePEM(cert); err != nil {
 		return err
 	}
-	if m.pair, err = tls.X509KeyPair(cert, key); err != nil {
+	m.pair, err = tls.X509KeyPair(cert, key)
+	if err != nil {
 		return err
 	}
-	if m.pair.Leaf, err = x509.ParseCertificate(m.pair.Certificate[0]); err != nil {
+	m.pair.Leaf, err = x509.ParseCertificate(m.pair.Certificate[0])
+	if err != nil {
 		return err
 	}
 	for _, raw := range m.pair.Certificate[1:] {
@@ -134,7 +137,8 @@ func Certificates(raw []byte) ([]*x509.Certificate, error) {
 		if b.Type != "CERTIFICATE" {
 			return nil, fmt.Errorf("it holds a PEM block %s, but must contain only certificates", b.Type)
 		}
-		if list[n], err = x509.ParseCertificate(b.Bytes); err != nil {
+		list[n], err = x509.ParseCertificate(b.Bytes)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -50,7 +50,8 @@ func roles() []Role { return []Role{Viewer, Operator, Admin} }
 
 // Includes reports whether r has all permissions of other.
 func (r Role) Includes(other Role) bool {
-	mine, theirs := slices.Index(roles(), r), slices.Index(roles(), other)
+	mine := slices.Index(roles(), r)
+	theirs := slices.Index(roles(), other)
 	return theirs >= 0 && mine >= theirs
 }
 
@@ -134,7 +135,8 @@ func Parse(u *url.URL) (Identity, error) {
 	i := Identity{Witness: u.Host}
 	switch parts := strings.Split(u.Path, "/"); {
 	case len(parts) == 3 && parts[0] == "" && (parts[1] == string(Node) || parts[1] == string(Host)):
-		i.Kind, i.Name = Kind(parts[1]), parts[2]
+		i.Kind = Kind(parts[1])
+		i.Name = parts[2]
 	case len(parts) == 4 && parts[0] == "" && parts[1] == string(User):
 		i.Kind, i.Role, i.Name = User, Role(parts[2]), parts[3]
 	default:
@@ -145,7 +147,7 @@ func Parse(u *url.URL) (Identity, error) {
 		return bad(err)
 	}
 	// An unknown key could be a restriction added by a newer release.
-	if _, ok := query["label"]; len(query) > 1 || len(query) == 1 && !ok {
+	if _, ok := query["label"]; len(query) > 1 || (len(query) == 1 && !ok) {
 		return bad(errors.New("only label may follow the question mark"))
 	}
 	i.Labels = slices.Sorted(slices.Values(query["label"]))

@@ -102,7 +102,8 @@ func (k *Keeper) RenewBy() time.Time {
 
 // renewBy returns the certificate's expiry minus before, or minus a shorter period if it is short-lived.
 func renewBy(c *x509.Certificate, before time.Duration) time.Time {
-	lifetime, share := c.NotAfter.Sub(c.NotBefore), time.Duration(4)
+	lifetime := c.NotAfter.Sub(c.NotBefore)
+	share := time.Duration(4)
 	if lifetime < 2*lastWeek {
 		share = 12
 	}
@@ -371,7 +372,8 @@ func (k *Keeper) runHandshake(t *tls.Conn, use x509.ExtKeyUsage, protocols []str
 		return c, info, nil
 	}
 	var err error
-	if c.peer, err = Of(c.chain[0]); err != nil {
+	c.peer, err = Of(c.chain[0])
+	if err != nil {
 		return nil, Info{}, errors.Join(err, t.Close())
 	}
 	info.Peer = c.peer

@@ -68,7 +68,8 @@ func (f Files) listsPath() string {
 // parseRevoked returns the valid CRLs in a file, and an error for the invalid ones.
 func parseRevoked(raw []byte, signers []*x509.Certificate) (revoked, error) {
 	all, err := decodePEM(raw)
-	faults, lists := []error{err}, revoked{}
+	faults := []error{err}
+	lists := revoked{}
 	for _, b := range all {
 		if b.Type != "X509 CRL" {
 			faults = append(faults, fmt.Errorf("it holds a PEM block %s, but must contain only X509 CRL blocks", b.Type))

@@ -7,7 +7,8 @@ import "strings"
 func Version(reported string) string {
 	source, ok := strings.CutPrefix(reported, "unreleased (")
 	if strings.HasPrefix(reported, "v0.0.0-") {
-		source, ok = reported[strings.LastIndex(reported, "-")+1:]+")", true
+		source = reported[strings.LastIndex(reported, "-")+1:] + ")"
+		ok = true
 	}
 	if !ok {
 		return reported

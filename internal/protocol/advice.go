@@ -19,71 +19,124 @@ type AdviceCode string
 
 // The steps of kind [AdviceWait].
 const (
-	AdviseAwaitReports         AdviceCode = "await_reports"          // the state of a host is not known yet
-	AdviseAwaitBreakGlass      AdviceCode = "await_break_glass"      // the witness has yet to record one; no host may start meanwhile
-	AdviseAwaitProcedure       AdviceCode = "await_procedure"        // it would not make way for a repair
-	AdviseAwaitDrill           AdviceCode = "await_drill"            // a drill has silenced Host, but not Other, which is also lost
-	AdviseAwaitFailover        AdviceCode = "await_failover"         // Host takes over
-	AdviseAwaitFailoverAttempt AdviceCode = "await_failover_attempt" // likewise, but a readiness check has failed
-	AdviseAwaitSiteFailover    AdviceCode = "await_site_failover"    // Host takes over, and may lack commits
-	AdviseAwaitRecovery        AdviceCode = "await_recovery"         // the database of Host recovers, or Other takes over
-	AdviseAwaitStart           AdviceCode = "await_start"            // the database of Host is starting
-	AdviseAwaitCatchUp         AdviceCode = "await_catch_up"         // Host is rejoining
+	// AdviseAwaitReports: the state of a host is not known yet.
+	AdviseAwaitReports AdviceCode = "await_reports"
+	// AdviseAwaitBreakGlass: the witness has yet to record one; no host may start meanwhile.
+	AdviseAwaitBreakGlass AdviceCode = "await_break_glass"
+	// AdviseAwaitProcedure: it would not make way for a repair.
+	AdviseAwaitProcedure AdviceCode = "await_procedure"
+	// AdviseAwaitDrill: a drill has silenced Host, but not Other, which is also lost.
+	AdviseAwaitDrill AdviceCode = "await_drill"
+	// AdviseAwaitFailover: Host takes over.
+	AdviseAwaitFailover AdviceCode = "await_failover"
+	// AdviseAwaitFailoverAttempt: likewise, but a readiness check has failed.
+	AdviseAwaitFailoverAttempt AdviceCode = "await_failover_attempt"
+	// AdviseAwaitSiteFailover: Host takes over, and may lack commits.
+	AdviseAwaitSiteFailover AdviceCode = "await_site_failover"
+	// AdviseAwaitRecovery: the database of Host recovers, or Other takes over.
+	AdviseAwaitRecovery AdviceCode = "await_recovery"
+	// AdviseAwaitStart: the database of Host is starting.
+	AdviseAwaitStart AdviceCode = "await_start"
+	// AdviseAwaitCatchUp: Host is rejoining.
+	AdviseAwaitCatchUp AdviceCode = "await_catch_up"
 )
 
 // The steps of kind [AdviceBringBack].
 const (
-	AdviseBringBackHost        AdviceCode = "bring_back_host"        // the pair cannot go on without Host
-	AdviseBringBackPrimary     AdviceCode = "bring_back_primary"     // Host has every commit
-	AdviseBringBackSynchronous AdviceCode = "bring_back_synchronous" // Host is the mirror, and can take over
-	AdviseBringBackLagging     AdviceCode = "bring_back_lagging"     // Host is the mirror, but may lack commits
-	AdviseBringBackStandby     AdviceCode = "bring_back_standby"     // Host then catches up
-	AdviseBringBackCopy        AdviceCode = "bring_back_copy"        // Host may have what an older primary lacks
-	AdviseBringBackDisks       AdviceCode = "bring_back_disks"       // the disks that Host had before a revert
+	// AdviseBringBackHost: the pair cannot go on without Host.
+	AdviseBringBackHost AdviceCode = "bring_back_host"
+	// AdviseBringBackPrimary: Host has every commit.
+	AdviseBringBackPrimary AdviceCode = "bring_back_primary"
+	// AdviseBringBackSynchronous: Host is the mirror, and can take over.
+	AdviseBringBackSynchronous AdviceCode = "bring_back_synchronous"
+	// AdviseBringBackLagging: Host is the mirror, but may lack commits.
+	AdviseBringBackLagging AdviceCode = "bring_back_lagging"
+	// AdviseBringBackStandby: Host then catches up.
+	AdviseBringBackStandby AdviceCode = "bring_back_standby"
+	// AdviseBringBackCopy: Host may have what an older primary lacks.
+	AdviseBringBackCopy AdviceCode = "bring_back_copy"
+	// AdviseBringBackDisks: the disks that Host had before a revert.
+	AdviseBringBackDisks AdviceCode = "bring_back_disks"
 )
 
 // The steps of kind [AdviceFix].
 const (
-	AdviseIsolateWriter   AdviceCode = "isolate_writer"    // Host accepts writes beside the primary
-	AdviseCheckWitness    AdviceCode = "check_witness"     // a host remembers more than the record
-	AdviseCheckAdoption   AdviceCode = "check_adoption"    // a precondition of a restored pair's adoption fails
-	AdviseCheckDisk       AdviceCode = "check_disk"        // Host shows no database, but may have what an older primary lacks
-	AdviseCheckCopies     AdviceCode = "check_copies"      // the primary and Host each have commits that the other lacks
-	AdviseCheckPromotion  AdviceCode = "check_promotion"   // Host is the best standby, but the pair would refuse to promote it
-	AdviseFixConnection   AdviceCode = "fix_connection"    // the witness cannot reach Host, although Other can
-	AdviseFixDatabase     AdviceCode = "fix_database"      // the database of Host, the primary, has stopped
-	AdviseFixStart        AdviceCode = "fix_start"         // the agent of Host refuses to start it; Other may have more data
-	AdviseFixStartAlone   AdviceCode = "fix_start_alone"   // likewise, and the mirror cannot take over
-	AdviseFixPromotion    AdviceCode = "fix_promotion"     // Host is the mirror, and cannot be promoted
-	AdviseFixBetterMirror AdviceCode = "fix_better_mirror" // likewise, and it reports more data than Other, which refuses to start
-	AdviseFixBestCopy     AdviceCode = "fix_best_copy"     // Host has the most of what an older primary lacks, but cannot be promoted
-	AdviseFixReclone      AdviceCode = "fix_reclone"       // the pair would refuse AdviseRecloneKeeper for Host
-	AdviseFixError        AdviceCode = "fix_error"         // Host reports an error
-	AdviseFixReplication  AdviceCode = "fix_replication"   // Host does not replicate, and reports no error
-	AdviseFixKnownLoss    AdviceCode = "fix_known_loss"    // a warning of Host keeps the pair from being armed
-	AdviseRemoveDuplicate AdviceCode = "remove_duplicate"  // a second machine runs under the name of Host
-	AdviseEndDrain        AdviceCode = "end_drain"         // Host is drained
-	AdviseRepairDisk      AdviceCode = "repair_disk"       // a disk of Host is slow or hung
-	AdviseDrainSickMirror AdviceCode = "drain_sick_mirror" // likewise, and commits wait for Host
+	// AdviseIsolateWriter: Host accepts writes beside the primary.
+	AdviseIsolateWriter AdviceCode = "isolate_writer"
+	// AdviseCheckWitness: a host remembers more than the record.
+	AdviseCheckWitness AdviceCode = "check_witness"
+	// AdviseCheckAdoption: a precondition of a restored pair's adoption fails.
+	AdviseCheckAdoption AdviceCode = "check_adoption"
+	// AdviseCheckDisk: Host shows no database, but may have what an older primary lacks.
+	AdviseCheckDisk AdviceCode = "check_disk"
+	// AdviseCheckCopies: the primary and Host each have commits that the other lacks.
+	AdviseCheckCopies AdviceCode = "check_copies"
+	// AdviseCheckPromotion: Host is the best standby, but the pair would refuse to promote it.
+	AdviseCheckPromotion AdviceCode = "check_promotion"
+	// AdviseFixConnection: the witness cannot reach Host, although Other can.
+	AdviseFixConnection AdviceCode = "fix_connection"
+	// AdviseFixDatabase: the database of Host, the primary, has stopped.
+	AdviseFixDatabase AdviceCode = "fix_database"
+	// AdviseFixStart: the agent of Host refuses to start it; Other may have more data.
+	AdviseFixStart AdviceCode = "fix_start"
+	// AdviseFixStartAlone: likewise, and the mirror cannot take over.
+	AdviseFixStartAlone AdviceCode = "fix_start_alone"
+	// AdviseFixPromotion: Host is the mirror, and cannot be promoted.
+	AdviseFixPromotion AdviceCode = "fix_promotion"
+	// AdviseFixBetterMirror: likewise, and it reports more data than Other, which refuses to start.
+	AdviseFixBetterMirror AdviceCode = "fix_better_mirror"
+	// AdviseFixBestCopy: Host has the most of what an older primary lacks, but cannot be promoted.
+	AdviseFixBestCopy AdviceCode = "fix_best_copy"
+	// AdviseFixReclone: the pair would refuse AdviseRecloneKeeper for Host.
+	AdviseFixReclone AdviceCode = "fix_reclone"
+	// AdviseFixError: Host reports an error.
+	AdviseFixError AdviceCode = "fix_error"
+	// AdviseFixReplication: Host does not replicate, and reports no error.
+	AdviseFixReplication AdviceCode = "fix_replication"
+	// AdviseFixKnownLoss: a warning of Host keeps the pair from being armed.
+	AdviseFixKnownLoss AdviceCode = "fix_known_loss"
+	// AdviseRemoveDuplicate: a second machine runs under the name of Host.
+	AdviseRemoveDuplicate AdviceCode = "remove_duplicate"
+	// AdviseEndDrain: Host is drained.
+	AdviseEndDrain AdviceCode = "end_drain"
+	// AdviseRepairDisk: a disk of Host is slow or hung.
+	AdviseRepairDisk AdviceCode = "repair_disk"
+	// AdviseDrainSickMirror: likewise, and commits wait for Host.
+	AdviseDrainSickMirror AdviceCode = "drain_sick_mirror"
 )
 
 // The steps of kind [AdviceRequest].
 const (
-	AdviseResume            AdviceCode = "resume"             // turn automatic failover on
-	AdviseContinueUpgrade   AdviceCode = "continue_upgrade"   // an upgrade is on hold
-	AdviseRollBackUpgrade   AdviceCode = "roll_back_upgrade"  // likewise
-	AdviseReplaceMirror     AdviceCode = "replace_mirror"     // make Host, a replica, the mirror
-	AdviseEndStrict         AdviceCode = "end_strict"         // let the primary commit without a mirror
-	AdviseAddHost           AdviceCode = "add_host"           // a restored pair lacks Host, which reports a later epoch
-	AdviseAdoptWithoutHost  AdviceCode = "adopt_without_host" // adopt a restored pair although Host has not reported
-	AdviseAdoptWithoutFile  AdviceCode = "adopt_without_file" // likewise, although Host has lost its epoch file
-	AdviseConsiderPromotion AdviceCode = "consider_promotion" // promote Host as a last resort, after a dry run
-	AdvisePromote           AdviceCode = "promote"            // promote Host, because the primary may have lost data
-	AdviseKeepOlderPrimary  AdviceCode = "keep_older_primary" // let Host open as it is; Other, if set, probably has fewer rows
-	AdviseRecloneKeeper     AdviceCode = "reclone_keeper"     // give up the commits that Host keeps and the primary lacks
-	AdvisePromoteKeeper     AdviceCode = "promote_keeper"     // keep those, and give up what the primary has committed since
-	AdviseLeaveSickPrimary  AdviceCode = "leave_sick_primary" // switch over from Host, whose disk is slow or hung, to Other
-	AdviseEnableLeaveSick   AdviceCode = "enable_leave_sick"  // let the witness do that by itself
+	// AdviseResume: turn automatic failover on.
+	AdviseResume AdviceCode = "resume"
+	// AdviseContinueUpgrade: an upgrade is on hold.
+	AdviseContinueUpgrade AdviceCode = "continue_upgrade"
+	// AdviseRollBackUpgrade: likewise.
+	AdviseRollBackUpgrade AdviceCode = "roll_back_upgrade"
+	// AdviseReplaceMirror: make Host, a replica, the mirror.
+	AdviseReplaceMirror AdviceCode = "replace_mirror"
+	// AdviseEndStrict: let the primary commit without a mirror.
+	AdviseEndStrict AdviceCode = "end_strict"
+	// AdviseAddHost: a restored pair lacks Host, which reports a later epoch.
+	AdviseAddHost AdviceCode = "add_host"
+	// AdviseAdoptWithoutHost: adopt a restored pair although Host has not reported.
+	AdviseAdoptWithoutHost AdviceCode = "adopt_without_host"
+	// AdviseAdoptWithoutFile: likewise, although Host has lost its epoch file.
+	AdviseAdoptWithoutFile AdviceCode = "adopt_without_file"
+	// AdviseConsiderPromotion: promote Host as a last resort, after a dry run.
+	AdviseConsiderPromotion AdviceCode = "consider_promotion"
+	// AdvisePromote: promote Host, because the primary may have lost data.
+	AdvisePromote AdviceCode = "promote"
+	// AdviseKeepOlderPrimary: let Host open as it is; Other, if set, probably has fewer rows.
+	AdviseKeepOlderPrimary AdviceCode = "keep_older_primary"
+	// AdviseRecloneKeeper: give up the commits that Host keeps and the primary lacks.
+	AdviseRecloneKeeper AdviceCode = "reclone_keeper"
+	// AdvisePromoteKeeper: keep those, and give up what the primary has committed since.
+	AdvisePromoteKeeper AdviceCode = "promote_keeper"
+	// AdviseLeaveSickPrimary: switch over from Host, whose disk is slow or hung, to Other.
+	AdviseLeaveSickPrimary AdviceCode = "leave_sick_primary"
+	// AdviseEnableLeaveSick: let the witness do that by itself.
+	AdviseEnableLeaveSick AdviceCode = "enable_leave_sick"
 )
 
 // AdviceStep is one thing that an operator can do.

@@ -145,7 +145,8 @@ func (f *DurabilityFindings) Add(code string, critical bool, text string) {
 		}
 	case IsUnconfirmed(code), slices.Contains(split, code):
 		if f.Unconfirmed == "" || f.AwaitsCheck {
-			f.Unconfirmed, f.AwaitsCheck = cmp.Or(text, code), code == commitsUnchecked
+			f.Unconfirmed = cmp.Or(text, code)
+			f.AwaitsCheck = code == commitsUnchecked
 		}
 	case slices.Contains(unreplicated, code), critical && !isDryRun && !slices.Contains(harmless, code):
 		f.AddUnreplicated(DurabilityFindings{Unreplicated: cmp.Or(text, code), OnlyUnlogged: code == unloggedTables})
@@ -157,7 +158,8 @@ func (f *DurabilityFindings) AddUnreplicated(other DurabilityFindings) {
 	switch {
 	case other.Unreplicated == "":
 	case f.Unreplicated == "":
-		f.Unreplicated, f.OnlyUnlogged = other.Unreplicated, other.OnlyUnlogged
+		f.Unreplicated = other.Unreplicated
+		f.OnlyUnlogged = other.OnlyUnlogged
 	case !other.OnlyUnlogged:
 		f.OnlyUnlogged = false
 	}

@@ -2,8 +2,9 @@ package protocol
 
 // This file defines the dry run of a change of shared settings, which the witness asks of a pair's hosts.
 //
-// The leader repeats an [SettingsOrder] in its answers until the host's heartbeat has the [SettingsResult]. Neither is stored. An order
-// travels apart from the real settings, so an agent of an earlier release ignores it and cannot apply it.
+// The leader repeats an [SettingsOrder] in its answers until the host's heartbeat has the [SettingsResult]. Neither is
+// stored. An order travels apart from the real settings, so an agent of an earlier release ignores it and cannot apply
+// it.
 
 // Setting is a database setting, in its engine's syntax.
 type Setting struct{ Name, Value string }

@@ -32,7 +32,8 @@ func CheckTableList(list string) error {
 	return nil
 }
 
-// MatchTableList reports whether a list covers a table. For the name DATABASE.*, it is true only if the list covers all of them.
+// MatchTableList reports whether a list covers a table. For the name DATABASE.*, it is true only if the list covers all
+// of them.
 func MatchTableList(list, table string) bool {
 	for pattern := range strings.SplitSeq(list, ",") {
 		if matchPattern(strings.TrimSpace(pattern), table) {

@@ -19,8 +19,8 @@ type Window struct {
 // Weekdays returns the names of the days, from Monday.
 func Weekdays() []string { return []string{"mon", "tue", "wed", "thu", "fri", "sat", "sun"} }
 
-// ParseWindow reads a text such as "daily 02:00-04:00" or "sat,sun 22:00-02:00". Pairs store such texts, so it must accept
-// none that an earlier release cannot read.
+// ParseWindow reads a text such as "daily 02:00-04:00" or "sat,sun 22:00-02:00". Pairs store such texts, so it must
+// accept none that an earlier release cannot read.
 func ParseWindow(text string) (w Window, ok bool) {
 	days, hours, _ := strings.Cut(strings.ToLower(text), " ")
 	if days == "daily" {

@@ -31,7 +31,9 @@ func Merge(r *witnessv1.PairReport, p *witnessv1.Pulse) *witnessv1.PairReport {
 func Apply(r *witnessv1.PairReport, p *witnessv1.Pulse) {
 	r.Promise, r.ServesFor = toDuration(p.GetPromise()), toDuration(p.GetServesFor())
 	if e := r.GetEngine(); e != nil {
-		e.Position, e.MirrorFlushed, e.Replayed = p.GetPosition(), p.GetMirrorFlushed(), p.GetReplayed()
+		e.Position = p.GetPosition()
+		e.MirrorFlushed = p.GetMirrorFlushed()
+		e.Replayed = p.GetReplayed()
 	}
 }
 

@@ -15,10 +15,12 @@ const backupGrace = 2 * time.Minute
 // of a release that writes none.
 func Backup(s *witnessv1.GetStatusResponse) table.Cell {
 	var newest *witnessv1.NodeStatus
-	reported, enabled := false, false
+	reported := false
+	enabled := false
 	for _, n := range s.GetNodes() {
 		b := n.GetBackup()
-		reported, enabled = reported || b != nil, enabled || b.GetInterval() != nil
+		reported = reported || b != nil
+		enabled = enabled || b.GetInterval() != nil
 		if b.GetLast() != nil && (newest == nil || b.GetLast().AsTime().After(newest.GetBackup().GetLast().AsTime())) {
 			newest = n
 		}
@@ -36,7 +38,8 @@ func Backup(s *witnessv1.GetStatusResponse) table.Cell {
 	c := table.Cell{Text: table.Clean(fmt.Sprintf("last witness backup %s ago, on %s in %s",
 		Duration(age), newest.GetId(), b.GetDir()))}
 	if interval := b.GetInterval().AsDuration(); age > 2*interval+backupGrace {
-		c.Text, c.Style = c.Text+"; OVERDUE, one is due every "+Duration(interval), table.Warn
+		c.Text = c.Text + "; OVERDUE, one is due every " + Duration(interval)
+		c.Style = table.Warn
 	}
 	return c
 }

@@ -15,7 +15,8 @@ func caWarnings(s *witnessv1.GetStatusResponse) []table.Cell {
 		expires int64
 	}
 	var order []identity.CAExpiry
-	nodes, at := map[certificate][]string{}, s.GetAt().AsTime()
+	nodes := map[certificate][]string{}
+	at := s.GetAt().AsTime()
 	for _, n := range s.GetNodes() {
 		m := n.GetCaExpiry()
 		if m == nil || at.Before(m.GetRenewBy().AsTime()) {

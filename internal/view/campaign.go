@@ -33,7 +33,8 @@ func drainedBy(d *witnessv1.HostDrain) string {
 
 // Plan shows the dry run of a campaign.
 func (v View) Plan(c *witnessv1.Campaign) string {
-	ready, left := 0, 0
+	ready := 0
+	left := 0
 	for _, s := range c.GetSteps() {
 		if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_LEFT {
 			left++
@@ -99,7 +100,8 @@ func Progress(c *witnessv1.Campaign) string {
 		}
 		return "not done: " + o.GetDetail()
 	}
-	done, under := 0, 0
+	done := 0
+	under := 0
 	for _, s := range c.GetSteps() {
 		switch s.GetState() {
 		case witnessv1.CampaignState_CAMPAIGN_STATE_DONE:
@@ -194,7 +196,8 @@ func stepWord(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 
 // CampaignStep describes a step's new state, or returns "" if it is not worth a line.
 func CampaignStep(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
-	subject, did := s.GetPair(), ""
+	subject := s.GetPair()
+	did := ""
 	switch c.GetKind() {
 	case witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN:
 		did = "is back on " + s.GetHost()
@@ -213,7 +216,8 @@ func CampaignStep(c *witnessv1.Campaign, s *witnessv1.CampaignStep) string {
 		subject = "replica " + s.GetHost() + " of " + subject
 	}
 	if subject == "" {
-		subject, did = s.GetHost(), "has finished "+c.GetProgram()
+		subject = s.GetHost()
+		did = "has finished " + c.GetProgram()
 	}
 	switch s.GetState() {
 	case witnessv1.CampaignState_CAMPAIGN_STATE_DONE:

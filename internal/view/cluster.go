@@ -35,7 +35,9 @@ func ClusterOf(m *witnessv1.Cluster, stale bool) Cluster {
 	}
 	record := &witnessv1.Cluster{}
 	proto.Merge(record, m)
-	record.State, record.Ready, record.Warnings = witnessv1.ClusterState_CLUSTER_STATE_UNKNOWN, false, nil
+	record.State = witnessv1.ClusterState_CLUSTER_STATE_UNKNOWN
+	record.Ready = false
+	record.Warnings = nil
 	for i, n := range record.GetNodes() {
 		record.Nodes[i] = &witnessv1.ClusterNode{Host: n.GetHost(), NodeId: n.GetNodeId()}
 	}
@@ -106,7 +108,7 @@ func (c Cluster) findProblem() (text, remedy string) {
 		}
 	}
 	for _, w := range sortBySeverity(c.GetWarnings()) {
-		if w.GetNotReady() || c.GetReady() && needsAttention(w) {
+		if w.GetNotReady() || (c.GetReady() && needsAttention(w)) {
 			return warningWithHost(w), w.GetRemedy()
 		}
 	}
@@ -207,8 +209,9 @@ func (c Cluster) FindPartner(host string) *witnessv1.ClusterNode {
 // rule that out, or if the partner has the vote or is about to get it.
 func (c Cluster) FindHostOff() string {
 	for _, n := range c.GetNodes() {
-		r, partner := n.GetReport(), c.FindPartner(n.GetHost())
-		stopped := !n.GetReporting() || r.GetQdevice() == witnessv1.QdeviceState_QDEVICE_STATE_DOWN && r.GetConfirmed()
+		r := n.GetReport()
+		partner := c.FindPartner(n.GetHost())
+		stopped := !n.GetReporting() || (r.GetQdevice() == witnessv1.QdeviceState_QDEVICE_STATE_DOWN && r.GetConfirmed())
 		needless := slices.Contains([]string{"", "MINORITY", "LEASE_OUTSTANDING", "CHANGE_UNDECIDED"}, partner.GetReason())
 		if stopped && isAlone(partner) && !needless {
 			return n.GetHost()

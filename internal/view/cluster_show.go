@@ -93,7 +93,8 @@ func (c Cluster) NodeTable() table.Table {
 
 // clusterReportCells returns the cells from REPORT on, as far as their values are current.
 func clusterReportCells(n *witnessv1.ClusterNode) []table.Cell {
-	r, age := n.GetReport(), table.Cell{Text: Duration(n.GetAge().AsDuration()) + " ago"}
+	r := n.GetReport()
+	age := table.Cell{Text: Duration(n.GetAge().AsDuration()) + " ago"}
 	qdevice := enumWord(r.GetQdevice().String(), "QDEVICE_STATE_")
 	switch {
 	case r == nil:
@@ -103,7 +104,9 @@ func clusterReportCells(n *witnessv1.ClusterNode) []table.Cell {
 	case !isObserved(n):
 		return []table.Cell{age, {Text: qdevice, Style: table.Bad}}
 	}
-	quorate, granted, heuristics := yesNo(r.GetQuorate()), enumWord(r.GetVote().String(), "VOTE_"), "none"
+	quorate := yesNo(r.GetQuorate())
+	granted := enumWord(r.GetVote().String(), "VOTE_")
+	heuristics := "none"
 	if awaitsVote(n) {
 		quorate = "undecided"
 	}

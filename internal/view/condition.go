@@ -27,7 +27,7 @@ const (
 // Serves reports whether the recorded primary accepts writes and commits them.
 func Serves(p *witnessv1.Pair) bool {
 	s := conditionOf(p).GetService()
-	return s == serviceServing || s == serviceSplit && findHost(p, p.GetPrimary()).GetFresh() && !p.GetCommitsWait()
+	return s == serviceServing || (s == serviceSplit && findHost(p, p.GetPrimary()).GetFresh() && !p.GetCommitsWait())
 }
 
 // CommitsWait reports whether a strict pair's primary is known to complete no commit, because it has no mirror.
@@ -46,7 +46,7 @@ func Protected(p *witnessv1.Pair) bool {
 
 // Settled reports whether a pair is [Protected], or would be with its witness on other machines. No wait changes that.
 func Settled(p *witnessv1.Pair) bool {
-	return Protected(p) || QuorumAtRisk(p) && !Unserved(p.GetNextFault())
+	return Protected(p) || (QuorumAtRisk(p) && !Unserved(p.GetNextFault()))
 }
 
 // QuorumAtRisk reports whether a pair is not ready only because the witness needs a member's machine for its quorum.
@@ -61,7 +61,7 @@ func NeedsRelease(p *witnessv1.Pair) bool {
 // describeDetachment returns a sentence if a serving primary reports that its mirror receives nothing, or else "".
 // That can be more recent than the mirror's own report.
 func describeDetachment(p *witnessv1.Pair) string {
-	if e := currentEngine(p, p.GetPrimary()); e == nil || e.GetMirrorAttached() || !Serves(p) && !CommitsWait(p) {
+	if e := currentEngine(p, p.GetPrimary()); e == nil || e.GetMirrorAttached() || (!Serves(p) && !CommitsWait(p)) {
 		return ""
 	}
 	return p.GetPrimary() + " does not see " + p.GetMirror() + " replicating"
@@ -115,7 +115,9 @@ func (l *factList) addActivities(p *witnessv1.Pair) {
 	for _, a := range p.GetCondition().GetActivities() {
 		text := a.GetName() + ": " + a.GetWaitsFor() + activityOrigin(p, a)
 		if a.GetCancelable() {
-			text, cancel = text+cancel, "" // the command cancels the first that it can
+			// The command cancels the first that it can.
+			text = text + cancel
+			cancel = ""
 		}
 		l.addText("in progress", text)
 	}
@@ -127,9 +129,13 @@ func activityOrigin(p *witnessv1.Pair, a *witnessv1.Activity) string {
 		return ""
 	}
 	q := p.GetProcedure()
-	started, by, trouble := q.GetStarted(), requestedBy(q.GetBy(), q.GetReason()), ""
+	started := q.GetStarted()
+	by := requestedBy(q.GetBy(), q.GetReason())
+	trouble := ""
 	if d := p.GetDrill(); d.GetId() == a.GetId() {
-		started, by, trouble = d.GetStarted(), requestedBy(d.GetBy(), d.GetReason()), d.GetTrouble()
+		started = d.GetStarted()
+		by = requestedBy(d.GetBy(), d.GetReason())
+		trouble = d.GetTrouble()
 	}
 	age := max(0, p.GetAsOf().GetAt().AsTime().Sub(started.AsTime()))
 	return " (" + joinClauses(a.GetId()+", started "+Duration(age)+" ago"+by, trouble) + ")"

@@ -75,10 +75,12 @@ func (v View) Copies(p *witnessv1.Pair) string {
 }
 
 func copyContent(p *witnessv1.Pair, c *witnessv1.CopyState) table.Cell {
-	text, style := "no other reachable copy is known to have more", table.Plain
+	text := "no other reachable copy is known to have more"
+	style := table.Plain
 	switch h := findHost(p, c.GetHost()); {
 	case !h.GetFresh():
-		text, style = "unknown: "+overdueText(h, c.GetHost()), table.Warn
+		text = "unknown: " + overdueText(h, c.GetHost())
+		style = table.Warn
 	case c.GetComplete() && h.GetReport().GetEngine().GetLossBound().AsDuration() == 0:
 		text = "has every acknowledged commit"
 	case c.GetComplete():
@@ -86,19 +88,24 @@ func copyContent(p *witnessv1.Pair, c *witnessv1.CopyState) table.Cell {
 	case c.GetHost() == p.GetPrimary() && prefersPrimary(p):
 		text = "probably has the most rows, unless its data directory was restored or the mirror was in sync"
 	case c.GetBehind() != "":
-		text, style = "lacks "+missingCommits(p, c)+" that "+c.GetBehind()+" has", table.Bad
+		text = "lacks " + missingCommits(p, c) + " that " + c.GetBehind() + " has"
+		style = table.Bad
 	case c.GetDiverged() != "":
-		text, style = "has diverged, and lacks "+missingCommits(p, c)+" that "+c.GetDiverged()+" has", table.Warn
+		text = "has diverged, and lacks " + missingCommits(p, c) + " that " + c.GetDiverged() + " has"
+		style = table.Warn
 	case c.GetReceiving():
 		text = "is still replicating"
 	case c.GetHost() == p.GetPrimary() && Serves(p):
 		text = "accepts writes"
 	case c.GetUncertain() != "" && !c.GetExact():
-		text, style = "unknown: it does not report where its data ends, so "+c.GetUncertain()+" may have more", table.Warn
+		text = "unknown: it does not report where its data ends, so " + c.GetUncertain() + " may have more"
+		style = table.Warn
 	case c.GetUncertain() != "":
-		text, style = "unknown whether "+c.GetUncertain()+" has more", table.Warn
+		text = "unknown whether " + c.GetUncertain() + " has more"
+		style = table.Warn
 	case h.GetReport().GetLacksMark():
-		text, style = "lacks acknowledged commits", table.Bad
+		text = "lacks acknowledged commits"
+		style = table.Bad
 	}
 	return table.Cell{Text: text, Style: style}
 }

@@ -58,10 +58,12 @@ func DatabasesOf(p *witnessv1.Pair, c Choice) []Database {
 		}
 	}
 	add(p.GetPrimary(), func(d *Database, s *witnessv1.DatabaseState) {
-		d.StateOnPrimary, d.MirroringStatusOnPrimary = s.GetRole(), s.GetStatus()
+		d.StateOnPrimary = s.GetRole()
+		d.MirroringStatusOnPrimary = s.GetStatus()
 	})
 	add(p.GetMirror(), func(d *Database, s *witnessv1.DatabaseState) {
-		d.StateOnMirror, d.MirroringStatusOnMirror = s.GetRole(), s.GetStatus()
+		d.StateOnMirror = s.GetRole()
+		d.MirroringStatusOnMirror = s.GetStatus()
 	})
 	for i := range list {
 		d := &list[i]

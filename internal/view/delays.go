@@ -30,11 +30,13 @@ func Delays(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	if h.GetReport().GetDelays() == nil {
 		return table.Cell{}
 	}
-	d, t := readDelays(h), readTiming(p)
+	d := readDelays(h)
+	t := readTiming(p)
 	c := table.Cell{Text: fmt.Sprintf("witness %s, partner %s, stall %v (in %s)", formatRoundTrip(d.Witness),
 		formatRoundTrip(d.Partner), d.Stall, Duration(d.Measured))}
 	if t.Judge(d) == timing.TooTight {
-		c.Text, c.Style = c.Text+fmt.Sprintf("; the timing leaves room for %v", t.DelayLimit()), table.Warn
+		c.Text = c.Text + fmt.Sprintf("; the timing leaves room for %v", t.DelayLimit())
+		c.Style = table.Warn
 	}
 	return c
 }

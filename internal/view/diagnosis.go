@@ -71,7 +71,8 @@ func Diagnose(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) Diagnosis
 	}
 	w := leadingWarning(p)
 	onlyWarns := s.Note == worstWarning(p) || s.Note == layoutNote(p)
-	switch d.Steps = routine; {
+	d.Steps = routine
+	switch {
 	case findLoss(p) != nil && s.Level == Attention && Protected(p):
 		d.quoteWarning(findLoss(p))
 		d.Steps = append(d.Steps, routine...)
@@ -101,7 +102,8 @@ func diagnoseRecord(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) Dia
 		return diagnoseQuorum(witness, hosts)
 	case p.GetAsOf().GetLeader() == "":
 		d := diagnoseQuorum(nil, hosts)
-		d.Clients, d.Why = clientsWithoutQuorum, "the witness has no leader"
+		d.Clients = clientsWithoutQuorum
+		d.Why = "the witness has no leader"
 		return d
 	}
 	return Diagnosis{Level: StateOf(p).Level, Clients: "unknown", Why: "this is only the last recorded state",
@@ -110,7 +112,8 @@ func diagnoseRecord(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) Dia
 
 // describeClients says that clients can write only if the primary has just reported so.
 func describeClients(p *witnessv1.Pair) string {
-	c, primary := conditionOf(p), p.GetPrimary()
+	c := conditionOf(p)
+	primary := p.GetPrimary()
 	switch {
 	case c.GetService() == serviceSplit:
 		return "can write to both " + primary + " and " + c.GetSecondWriter() + ", whose data diverges (split brain)"
@@ -164,7 +167,9 @@ func describeRisk(p *witnessv1.Pair) string {
 
 // describeCause expands the note of a state, which is written for one line of a list.
 func describeCause(p *witnessv1.Pair, s State) string {
-	c, primary, mirror := conditionOf(p), p.GetPrimary(), p.GetMirror()
+	c := conditionOf(p)
+	primary := p.GetPrimary()
+	mirror := p.GetMirror()
 	switch _, older := olderState(p); {
 	case p.GetStage() == witnessv1.Stage_STAGE_RESTORED:
 		return "the witness was restored, and needs every host to tell which is the primary: " + s.Note

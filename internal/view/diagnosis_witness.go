@@ -26,7 +26,8 @@ func DiagnoseWitness(s *witnessv1.GetStatusResponse) Diagnosis {
 	d := Diagnosis{Level: Attention, Clients: "not affected by this: the witness has its quorum", Why: nodeFaults(s),
 		Steps: nodeSteps(s)}
 	if style, _ := ProblemStyle(s.GetNodes()...); style == table.Bad {
-		d.Level, d.Clients = Problem, "may be affected by this, although the witness has its quorum"
+		d.Level = Problem
+		d.Clients = "may be affected by this, although the witness has its quorum"
 	} else if len(d.Steps) == 0 && !slices.ContainsFunc(s.GetNodes(), (*witnessv1.NodeStatus).GetInsecure) {
 		if why, steps := certificateFault(s); why != "" { // before the nodes' problems, which it may have caused
 			return Diagnosis{Level: Problem, Clients: "not affected by this until a node or an agent reconnects",

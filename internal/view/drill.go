@@ -18,7 +18,8 @@ type Rehearsal struct {
 
 // RehearsalOf describes a planned drill.
 func RehearsalOf(d *witnessv1.ExplainDrillResponse) Rehearsal {
-	primary, mirror := d.GetPair().GetPrimary(), d.GetPair().GetMirror()
+	primary := d.GetPair().GetPrimary()
+	mirror := d.GetPair().GetMirror()
 	r := Rehearsal{
 		How: "by a switchover and back",
 		Steps: []string{
@@ -107,7 +108,8 @@ func plugSilence(p *witnessv1.Pair) time.Duration {
 
 // AbortedDrill says what still follows from an aborted drill, and how to switch back; "" if nothing does.
 func (v View) AbortedDrill(p *witnessv1.Pair) string {
-	d, text := p.GetDrill(), ""
+	d := p.GetDrill()
+	text := ""
 	switch {
 	case d.GetTrouble() == "":
 		return ""

@@ -34,9 +34,12 @@ func (v View) Event(e *witnessv1.Event) string {
 	case e.GetBy() != "":
 		cause += " (requested by " + e.GetBy() + ")"
 	}
-	name, epoch := "(the witness)", "" // the event belongs to no pair
+	// the event belongs to no pair.
+	name := "(the witness)"
+	epoch := ""
 	if e.GetPairName() != "" {
-		name, epoch = e.GetPairName(), fmt.Sprint("epoch ", e.GetEpoch())
+		name = e.GetPairName()
+		epoch = fmt.Sprint("epoch ", e.GetEpoch())
 	}
 	at := v.formatTime(e.GetAt()) + "  "
 	facts := table.Clean(fmt.Sprintf("%s#%-6d %-16s %-11s %-22s ", at, e.GetSequence(), name, epoch, e.GetKind()))

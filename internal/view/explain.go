@@ -109,7 +109,7 @@ func Preconditions(q *witnessv1.Verdict, accepted ...string) [][]table.Cell {
 		mark := table.Cell{Text: "pass", Style: table.Good}
 		detail := oldtext.Plain(c.GetDetail())
 		switch {
-		case c.GetOk() && (!q.GetOk() && !q.GetReady() || detail == c.GetName()):
+		case c.GetOk() && ((!q.GetOk() && !q.GetReady()) || detail == c.GetName()):
 			continue
 		case c.GetOk():
 		case c.GetPrimaryLoss():

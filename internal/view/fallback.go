@@ -76,7 +76,7 @@ func deriveProtection(p *witnessv1.Pair, service witnessv1.ServiceState) witness
 func deriveActivities(p *witnessv1.Pair) (list []*witnessv1.Activity) {
 	if q := p.GetProcedure(); q != nil {
 		onStandby := q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE ||
-			q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART && q.GetTarget() != p.GetPrimary()
+			(q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART && q.GetTarget() != p.GetPrimary())
 		keepsServing := slices.Contains([]string{"expose", "check", "clone", "arm"}, Step(q.GetStep()))
 		list = append(list, &witnessv1.Activity{
 			Name: Kind(q.GetKind()), Kind: q.GetKind(), Step: Step(q.GetStep()), StopsPrimary: !onStandby && !keepsServing,

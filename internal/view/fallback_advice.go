@@ -17,7 +17,8 @@ func adviceOf(p *witnessv1.Pair) []*witnessv1.AdviceStep {
 		return a.GetSteps()
 	}
 	d := derivedAdvice{pair: p}
-	if d.advisePair(); len(d.steps) == 0 {
+	d.advisePair()
+	if len(d.steps) == 0 {
 		d.adviseRoutine()
 	}
 	return d.steps
@@ -36,7 +37,8 @@ func (d *derivedAdvice) add(kind protocol.AdviceKind, code protocol.AdviceCode, 
 
 func (d *derivedAdvice) advisePair() {
 	p := d.pair
-	c, mirror := conditionOf(p), findHost(p, p.GetMirror())
+	c := conditionOf(p)
+	mirror := findHost(p, p.GetMirror())
 	procedure := foregroundProcedure(p)
 	switch {
 	case p.GetStage() != witnessv1.Stage_STAGE_READY:
@@ -75,7 +77,8 @@ func (d *derivedAdvice) adviseUnformed() {
 
 func (d *derivedAdvice) adviseOutage() {
 	p := d.pair
-	primary, mirror := p.GetPrimary(), p.GetMirror()
+	primary := p.GetPrimary()
+	mirror := p.GetMirror()
 	if other := hostReachingPrimary(p); other != "" && PrimaryUnreachable(p) {
 		d.add(protocol.AdviceFix, protocol.AdviseFixConnection, primary).Other = other
 		return
@@ -113,8 +116,10 @@ func (d *derivedAdvice) adviseOutage() {
 }
 
 func (d *derivedAdvice) adviseMirror() {
-	p, host := d.pair, d.pair.GetMirror()
-	mirror, paused := findHost(p, host), p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC
+	p := d.pair
+	host := d.pair.GetMirror()
+	mirror := findHost(p, host)
+	paused := p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC
 	isDrained := slices.ContainsFunc(p.GetDrained(), func(x *witnessv1.HostDrain) bool { return x.GetHost() == host })
 	switch {
 	case isDrained && plannedExposure(p) != "":

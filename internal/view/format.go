@@ -121,11 +121,12 @@ func Revision(r uint64) string {
 func ParseRevision(text string) (uint64, error) {
 	generation, counter, dotted := strings.Cut(text, ".")
 	if !dotted {
-		generation, counter = "0", text
+		generation = "0"
+		counter = text
 	}
 	g, errG := strconv.ParseUint(generation, 10, 64-generationShift)
 	c, errC := strconv.ParseUint(counter, 10, 64)
-	if errG != nil || errC != nil || dotted && c >= 1<<generationShift {
+	if errG != nil || errC != nil || (dotted && c >= 1<<generationShift) {
 		return 0, fmt.Errorf("%q is not a revision, like 12 or 1.5", text)
 	}
 	return g<<generationShift | c, nil
@@ -242,9 +243,11 @@ func formatDistance(engine string, n uint64) string {
 
 func formatBytes(n uint64) string {
 	units := []string{"B", "kB", "MB", "GB", "TB"}
-	f, i := float64(n), 0
+	f := float64(n)
+	i := 0
 	for f >= 1024 && i < len(units)-1 {
-		f, i = f/1024, i+1
+		f = f / 1024
+		i = i + 1
 	}
 	if i == 0 {
 		return fmt.Sprintf("%d B", n)

@@ -52,7 +52,8 @@ func (h *Host) Add(p *witnessv1.Pair) {
 // AddCluster includes the host's cluster in the summary.
 func (h *Host) AddCluster(c Cluster) {
 	n := c.FindNode(h.Name)
-	if h.Cluster = c.GetName(); len(h.Place) == 0 {
+	h.Cluster = c.GetName()
+	if len(h.Place) == 0 {
 		h.Place = n.GetReport().GetPlace()
 	}
 	if !c.Stale {
@@ -63,7 +64,8 @@ func (h *Host) AddCluster(c Cluster) {
 func (h *Host) addReport(heard, fresh bool, age time.Duration) {
 	h.Silent = h.Silent || !fresh
 	if heard && (!h.Heard || age < h.Age) {
-		h.Heard, h.Age = true, age
+		h.Heard = true
+		h.Age = age
 	}
 }
 

@@ -13,7 +13,8 @@ import (
 // IncidentsOf extracts the incidents from events, in order. If a failover timed out and later succeeded, the last
 // event counts. A later rejoin confirms or corrects the loss.
 func IncidentsOf(events []*witnessv1.Event) []Incident {
-	list, byProcedure := []Incident{}, map[string]int{}
+	list := []Incident{}
+	byProcedure := map[string]int{}
 	for _, e := range events {
 		i, ok := incidentOf(e)
 		switch at, again := byProcedure[i.Procedure]; {
@@ -38,7 +39,9 @@ func reviseLoss(list []Incident, e *witnessv1.Event) {
 	}
 	for n, i := range slices.Backward(list) {
 		if i.Pair == e.GetPairName() && i.Measured && i.OutageMs == revised.OutageMs {
-			i.LossMs, i.LossMore, i.Unexamined = revised.LossMs, revised.LossMore, revised.Unexamined
+			i.LossMs = revised.LossMs
+			i.LossMore = revised.LossMore
+			i.Unexamined = revised.Unexamined
 			if i.LossMore {
 				i.Detail = e.GetCause()
 			}
@@ -56,7 +59,9 @@ func incidentOf(e *witnessv1.Event) (Incident, bool) {
 	}
 	i.Measured = json.Unmarshal([]byte(e.GetRequest()), &i) == nil && i.OutageMs > 0
 	i.Pair, i.Ended, i.Kind, i.Host = e.GetPairName(), e.GetAt().AsTime(), kind, e.GetHost()
-	i.Procedure, i.Detail, i.Event = e.GetProcedure(), e.GetCause(), e.GetSequence()
+	i.Procedure = e.GetProcedure()
+	i.Detail = e.GetCause()
+	i.Event = e.GetSequence()
 	return i, true
 }
 
@@ -113,7 +118,8 @@ func EventImpact(e *witnessv1.Event) string {
 	if isSwitchover || json.Unmarshal([]byte(e.GetRequest()), &i) != nil || i.OutageMs == 0 {
 		return oldtext.Impact(e.GetCause())
 	}
-	if i.Measured = true; i.LossMs > 0 || i.LossMore {
+	i.Measured = true
+	if i.LossMs > 0 || i.LossMore {
 		return e.GetCause() // only the text has the size of the loss
 	}
 	if i.Unexamined {

@@ -33,7 +33,8 @@ func SetAsOf(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf) {
 func (v View) ListOf(pairs []*witnessv1.Pair, asOf *witnessv1.AsOf, height int) string {
 	SetAsOf(pairs, asOf)
 	shown := sortByRank(pairs)
-	head, tail := v.renderHeader(asOf)+"\n", table.Wrap(v.countByState(pairs), v.Screen.Width, "")+"\n"
+	head := v.renderHeader(asOf) + "\n"
+	tail := table.Wrap(v.countByState(pairs), v.Screen.Width, "") + "\n"
 	oneLine := height > 0
 	text := head + v.renderRows(shown, oneLine) + tail
 	if over := strings.Count(text, "\n") - height; height > 0 && over > 0 && len(shown) > 1 {

@@ -19,7 +19,8 @@ func ProblemStyle(nodes ...*witnessv1.NodeStatus) (style table.Style, found bool
 			if p.GetCritical() {
 				return table.Bad, true
 			}
-			style, found = table.Warn, true
+			style = table.Warn
+			found = true
 		}
 	}
 	return style, found

@@ -20,7 +20,7 @@ type Option struct {
 func isOlder(p *witnessv1.Pair, name string) bool {
 	h := findHost(p, name)
 	return h.GetFresh() && h.GetReport().GetLacksMark() && h.GetReport().GetEpoch() == p.GetEpoch() &&
-		(name == p.GetPrimary() || name == p.GetMirror() && p.GetRight() == witnessv1.Right_RIGHT_LEASED)
+		(name == p.GetPrimary() || (name == p.GetMirror() && p.GetRight() == witnessv1.Right_RIGHT_LEASED))
 }
 
 // hasIncompleteBinlog reports whether a host's tables may have commits that its position does not show.
@@ -49,14 +49,17 @@ func findKeepers(p *witnessv1.Pair) (hosts []string) {
 
 // olderState returns the state of a pair in which a host's data went back in time, and whether p is such a pair.
 func olderState(p *witnessv1.Pair) (State, bool) {
-	primary, cause := p.GetPrimary(), olderCause(p)
+	primary := p.GetPrimary()
+	cause := olderCause(p)
 	if cause == "" || runningProcedure(p).GetStopsPrimary() {
 		return State{}, false
 	}
-	s, clients := State{Word: "no primary serving", Level: Outage}, "; clients cannot write"
+	s := State{Word: "no primary serving", Level: Outage}
+	clients := "; clients cannot write"
 	switch {
 	case Serves(p):
-		s, clients = State{Word: "at risk", Level: Problem}, "; clients write to "+primary
+		s = State{Word: "at risk", Level: Problem}
+		clients = "; clients write to " + primary
 	case !findHost(p, primary).GetFresh():
 		s.Word = "primary unreachable"
 	}
@@ -73,7 +76,8 @@ func olderState(p *witnessv1.Pair) (State, bool) {
 // olderCause names the host whose data went back in time, or returns "".
 func olderCause(p *witnessv1.Pair) string {
 	const older = " is older than the pair: it lacks acknowledged commits, as after the restore of a disk or snapshot"
-	primary, mirror := p.GetPrimary(), p.GetMirror()
+	primary := p.GetPrimary()
+	mirror := p.GetMirror()
 	switch keepers := findKeepers(p); {
 	case len(keepers) > 0:
 		return primary + older + "; " + keepers[0] + " has them and does not rejoin"
@@ -91,7 +95,8 @@ func olderCause(p *witnessv1.Pair) string {
 func Options(p *witnessv1.Pair) (options []Option) {
 	steps := adviceOf(p)
 	offersChoice := func(s *witnessv1.AdviceStep) bool {
-		codes := []protocol.AdviceCode{protocol.AdviseBringBackDisks, protocol.AdviseRecloneKeeper, protocol.AdviseFixReclone, protocol.AdviseCheckCopies}
+		codes := []protocol.AdviceCode{protocol.AdviseBringBackDisks, protocol.AdviseRecloneKeeper,
+			protocol.AdviseFixReclone, protocol.AdviseCheckCopies}
 		return slices.Contains(codes, protocol.AdviceCode(s.GetCode()))
 	}
 	if !slices.ContainsFunc(steps, offersChoice) {

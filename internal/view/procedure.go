@@ -142,7 +142,8 @@ func OutcomeText(o *witnessv1.Outcome) string {
 
 // Age returns how long before the response a procedure started, by the leader's clock.
 func Age(s *witnessv1.ProcedureState) time.Duration {
-	started, at := ProcedureOf(s).GetStarted(), s.GetAsOf().GetAt()
+	started := ProcedureOf(s).GetStarted()
+	at := s.GetAsOf().GetAt()
 	if started == nil || at == nil {
 		return 0
 	}

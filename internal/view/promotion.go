@@ -58,7 +58,7 @@ func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, named string)
 		if Serves(p) && FindReplica(p, target).GetUsable() {
 			text += "to move the primary without loss:\n" +
 				commandLine("witnessctl pair switchover "+p.GetName()+" --to "+target)
-		} else if best := bestStandby(p); best != "" && (best != target && !Serves(p) || b.GetReason() == "BETTER_COPY") {
+		} else if best := bestStandby(p); best != "" && ((best != target && !Serves(p)) || b.GetReason() == "BETTER_COPY") {
 			text += "the best standby that can be promoted is " + table.Clean(best) + ":\n" +
 				commandLine("witnessctl pair failover "+p.GetName()+" --to "+best+" --dry-run")
 		}

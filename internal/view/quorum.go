@@ -62,7 +62,7 @@ func TakesPart(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) bool {
 	case n.GetParticipation() != witnessv1.Participation_PARTICIPATION_UNSPECIFIED:
 		return n.GetParticipation() == witnessv1.Participation_PARTICIPATION_ACTIVE
 	default:
-		return n.GetId() == s.GetLeader() || n.GetLastContact() != nil && n.GetLastContact().AsDuration() < contactTimeout
+		return n.GetId() == s.GetLeader() || (n.GetLastContact() != nil && n.GetLastContact().AsDuration() < contactTimeout)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 
 // FailoverRemedy returns the steps of a pair's [Diagnosis] as one line, or "" if commits and automatic failover work.
 func FailoverRemedy(p *witnessv1.Pair) string {
-	if Protected(p) && len(Options(p)) == 0 || p.GetAsOf().GetStale() {
+	if (Protected(p) && len(Options(p)) == 0) || p.GetAsOf().GetStale() {
 		return ""
 	}
 	return Diagnose(p, nil).Remedy()
@@ -110,7 +110,8 @@ func wordStep(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 
 // describeWait mentions a possible loss only in its text, because the operator does not choose that loss.
 func describeWait(p *witnessv1.Pair, s *witnessv1.AdviceStep) string {
-	host, text := s.GetHost(), "wait, which needs no action"
+	host := s.GetHost()
+	text := "wait, which needs no action"
 	switch protocol.AdviceCode(s.GetCode()) {
 	case protocol.AdviseAwaitReports:
 		text = "wait a few seconds for the hosts to report"
@@ -145,7 +146,8 @@ func describeWait(p *witnessv1.Pair, s *witnessv1.AdviceStep) string {
 }
 
 func wordBringBack(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
-	host, effect := s.GetHost(), ""
+	host := s.GetHost()
+	effect := ""
 	switch protocol.AdviceCode(s.GetCode()) {
 	case protocol.AdviseBringBackDisks:
 		if hasIncompleteBinlog(p, host) {
@@ -178,7 +180,8 @@ func wordBringBack(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 }
 
 func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
-	host, other := s.GetHost(), s.GetOther()
+	host := s.GetHost()
+	other := s.GetOther()
 	e := findHost(p, host).GetReport().GetEngine()
 	doctor := func(text string) NextStep { return agentStep(p, host, "doctor", text) }
 	switch protocol.AdviceCode(s.GetCode()) {
@@ -251,7 +254,8 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 }
 
 func describeRefusedStart(p *witnessv1.Pair, s *witnessv1.AdviceStep) string {
-	host, other := s.GetHost(), s.GetOther()
+	host := s.GetHost()
+	other := s.GetOther()
 	text := "fix what keeps " + host + " from starting: " + findHost(p, host).GetReport().GetEngine().GetNotPromotable()
 	if protocol.AdviceCode(s.GetCode()) == protocol.AdviseFixStartAlone {
 		text = p.GetMirror() + " cannot take over, so " + text

@@ -100,11 +100,13 @@ func replicaStatus(p *witnessv1.Pair, c *witnessv1.ReplicaState) (state table.Ce
 	case h.GetReport().GetServing():
 		state = table.Cell{Text: "accepting writes", Style: table.Bad}
 	case c.GetReplicating() && !CaughtUp(p, ReplicaHost(c)):
-		state, detail = table.Cell{Text: "replicating", Style: table.Warn}, c.GetBlocked().GetDetail()
+		state = table.Cell{Text: "replicating", Style: table.Warn}
+		detail = c.GetBlocked().GetDetail()
 	case c.GetReplicating():
 		state = table.Cell{Text: "replicating"}
 	case e.GetStep() != "" && findHost(p, p.GetPrimary()).GetFresh(): // without a primary it only retries
-		state, detail = table.Cell{Text: "joining", Style: table.Warn}, e.GetStep()
+		state = table.Cell{Text: "joining", Style: table.Warn}
+		detail = e.GetStep()
 	case !e.GetRunning():
 		state = table.Cell{Text: "not running", Style: table.Bad}
 	default:
@@ -118,7 +120,8 @@ func replicaStatus(p *witnessv1.Pair, c *witnessv1.ReplicaState) (state table.Ce
 
 // replicaLag formats what a replica has yet to apply, and the age of the data that its readers see.
 func replicaLag(p *witnessv1.Pair, c *witnessv1.ReplicaState) (size, age string) {
-	size, age = "?", "?"
+	size = "?"
+	age = "?"
 	if !c.GetHost().GetFresh() {
 		return size, age
 	}
@@ -178,7 +181,8 @@ func replicaChangeKey(p *witnessv1.Pair) string {
 
 // replicaCount shows how many of a pair's replicas replicate, as in 2/3.
 func replicaCount(p *witnessv1.Pair) table.Cell {
-	total, replicating := len(p.GetReplicas()), 0
+	total := len(p.GetReplicas())
+	replicating := 0
 	for _, c := range p.GetReplicas() {
 		if c.GetReplicating() {
 			replicating++

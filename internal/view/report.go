@@ -15,7 +15,8 @@ import (
 // ParseQuarter parses a quarter such as 2026Q4; "" means the quarter of now. The bounds are in UTC, and until is
 // exclusive.
 func ParseQuarter(text string, now time.Time) (from, until time.Time, err error) {
-	year, quarter := now.UTC().Year(), (int(now.UTC().Month())+2)/3
+	year := now.UTC().Year()
+	quarter := (int(now.UTC().Month()) + 2) / 3
 	if text != "" {
 		n, err := fmt.Sscanf(strings.ToUpper(text), "%4dQ%1d", &year, &quarter)
 		if err != nil || n != 2 || len(text) != len("2026Q4") || year < 1970 || quarter < 1 || quarter > 4 {
@@ -29,7 +30,8 @@ func ParseQuarter(text string, now time.Time) (from, until time.Time, err error)
 // DrillReportOf builds the report of a period from the history. Pairs created later do not count as undrilled.
 func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*witnessv1.Event) DrillReport {
 	r := DrillReport{From: from, Until: until, Drills: []DrillResult{}, NotDrilled: []string{}}
-	tried, later := map[string]bool{}, map[string]bool{}
+	tried := map[string]bool{}
+	later := map[string]bool{}
 	for _, e := range events {
 		at := e.GetAt().AsTime()
 		switch {
@@ -56,9 +58,11 @@ func parseDrillResult(e *witnessv1.Event) DrillResult {
 	var d DrillResult
 	_ = json.Unmarshal([]byte(e.GetRequest()), &d) // there are no figures if the pair was removed
 	d.Pair, d.Ended, d.By, d.Detail = e.GetPairName(), e.GetAt().AsTime(), e.GetBy(), e.GetCause()
-	d.Event, d.Hash = e.GetSequence(), hex.EncodeToString(e.GetHash())
+	d.Event = e.GetSequence()
+	d.Hash = hex.EncodeToString(e.GetHash())
 	done := DrillDone(e)
-	d.RTOMet, d.RPOMet = done && d.OutageMs <= d.RTOMs, done && d.LossMs <= d.RPOMs
+	d.RTOMet = done && d.OutageMs <= d.RTOMs
+	d.RPOMet = done && d.LossMs <= d.RPOMs
 	switch {
 	case d.Lost > 0 || d.Twice > 0:
 		d.Result = "rows lost"
@@ -84,12 +88,14 @@ func (v View) DrillReport(r DrillReport) string {
 	ms := func(n int64) table.Cell { return table.Cell{Text: Duration(time.Duration(n) * time.Millisecond)} }
 	for _, d := range r.Drills {
 		result := table.Cell{Text: d.Result, Style: table.Good}
-		outage, lost := table.Cell{Text: exactDuration(d.OutageMs)}, ms(d.LossMs)
+		outage := table.Cell{Text: exactDuration(d.OutageMs)}
+		lost := ms(d.LossMs)
 		if d.Result != "met" {
 			result.Style = table.Bad
 		}
 		if d.OutageMs == 0 {
-			outage, lost = table.Cell{Text: "-"}, table.Cell{Text: "-"}
+			outage = table.Cell{Text: "-"}
+			lost = table.Cell{Text: "-"}
 		}
 		t.Rows = append(t.Rows, []table.Cell{{Text: d.Pair}, {Text: d.Ended.In(v.Zone).Format("2006-01-02 15:04")},
 			{Text: d.Degree}, result, outage, ms(d.RTOMs), lost, ms(d.RPOMs), {Text: fmt.Sprint("#", d.Event)}})
@@ -122,7 +128,7 @@ func (v View) renderOutages(list []Incident) string {
 	least := ""
 	for _, i := range list {
 		ms := func(n int64, more bool) table.Cell {
-			if !i.Measured || more && n == 0 {
+			if !i.Measured || (more && n == 0) {
 				return table.Cell{Text: "-"}
 			}
 			return table.Cell{Text: Duration(time.Duration(n) * time.Millisecond)}

@@ -186,7 +186,9 @@ func (v View) PolicyCost(p *witnessv1.Pair, change *witnessv1.Policy) (text stri
 
 // SiteSwitchCost warns if a switchover to a replica would leave a pair that spans two sites in one; else it is "".
 func (v View) SiteSwitchCost(p *witnessv1.Pair, target string) string {
-	site, primary, mirror := siteOf(p, target), siteOf(p, p.GetPrimary()), siteOf(p, p.GetMirror())
+	site := siteOf(p, target)
+	primary := siteOf(p, p.GetPrimary())
+	mirror := siteOf(p, p.GetMirror())
 	hasPartner := site == primary || site == mirror ||
 		slices.ContainsFunc(p.GetReplicas(), func(c *witnessv1.ReplicaState) bool {
 			return isSpare(c) && ReplicaHost(c) != target && siteOf(p, ReplicaHost(c)) == site

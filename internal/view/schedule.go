@@ -19,10 +19,11 @@ func startText(c *witnessv1.Campaign) string {
 
 // preferenceStatus says whether the primary is on the preferred host, and how it gets back there.
 func preferenceStatus(p *witnessv1.Pair) table.Cell {
-	host, window := p.GetPolicy().GetPreferredPrimary(), p.GetPolicy().GetFailbackWindow()
+	host := p.GetPolicy().GetPreferredPrimary()
+	window := p.GetPolicy().GetFailbackWindow()
 	next := "to switch back: witnessctl pair switchover " + p.GetName() + " --to " + host
 	switch {
-	case host == "" || host == p.GetPrimary() && window == "":
+	case host == "" || (host == p.GetPrimary() && window == ""):
 		return table.Cell{Text: host}
 	case host == p.GetPrimary():
 		return table.Cell{Text: host + "; failback " + window + " UTC"}

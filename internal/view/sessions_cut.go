@@ -9,9 +9,10 @@ import (
 // SessionsCut returns a line with the client sessions that a finished switchover or restart has cut. It returns "" for
 // other procedures, and for engines that never count sessions.
 func SessionsCut(p *witnessv1.Pair, o *witnessv1.Outcome) string {
-	q, engine := o.GetProcedure(), primaryEngine(p)
+	q := o.GetProcedure()
+	engine := primaryEngine(p)
 	planned := q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER // A rolling restart ends as one.
-	if !o.GetDone() || !planned || engine != enginePostgres && engine != engineMariaDB {
+	if !o.GetDone() || !planned || (engine != enginePostgres && engine != engineMariaDB) {
 		return ""
 	}
 	for _, h := range AllHosts(p) {

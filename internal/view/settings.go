@@ -18,7 +18,8 @@ func (v View) Shared(p *witnessv1.Pair) string {
 	list := sharedSettings(p)
 	add("for "+bothOrAll(p)+" hosts of "+p.GetName()+": "+orNothing(list), table.Plain)
 	for _, h := range AllHosts(p) {
-		name, c := h.GetHost(), appliedCell(p, h)
+		name := h.GetHost()
+		c := appliedCell(p, h)
 		if FindReplica(p, name) != nil {
 			name = "replica " + name
 		}

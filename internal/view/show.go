@@ -151,7 +151,8 @@ func policyText(p *witnessv1.Pair) string {
 }
 
 func (v View) runningProcedureText(p *witnessv1.Pair) string {
-	q, now := p.GetProcedure(), p.GetAsOf()
+	q := p.GetProcedure()
+	now := p.GetAsOf()
 	if q == nil {
 		return "none in progress"
 	}

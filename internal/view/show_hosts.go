@@ -276,7 +276,8 @@ func virtualIPCell(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 			texts = append(texts, a.GetAddress()+" on "+a.GetInterface())
 		}
 		if a.GetTrouble() != "" {
-			texts, c.Style = append(texts, a.GetAddress()+": "+a.GetTrouble()), table.Bad
+			texts = append(texts, a.GetAddress()+": "+a.GetTrouble())
+			c.Style = table.Bad
 		}
 	}
 	c.Text = strings.Join(texts, "; ")

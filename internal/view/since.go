@@ -10,7 +10,8 @@ import (
 // response does not show that.
 func Since(p *witnessv1.Pair) time.Time {
 	at := p.GetAsOf().GetAt().AsTime()
-	c, s := conditionOf(p), StateOf(p)
+	c := conditionOf(p)
+	s := StateOf(p)
 	switch a := runningProcedure(p); {
 	case a != nil && s.Word == activityState(p, a).Word:
 		return p.GetProcedure().GetStarted().AsTime()

@@ -36,7 +36,8 @@ func StateOf(p *witnessv1.Pair) State {
 	// A copy of a host is named in every state, and first, because lists cut long notes.
 	for _, h := range AllHosts(p) {
 		if note := duplicateNote(h); note != "" && !describesDuplicate(s.Note, h) {
-			s.Level, s.Note = min(s.Level, Attention), strings.TrimSuffix(h.GetHost()+": "+note+"; "+s.Note, "; ")
+			s.Level = min(s.Level, Attention)
+			s.Note = strings.TrimSuffix(h.GetHost()+": "+note+"; "+s.Note, "; ")
 		}
 	}
 	return s
@@ -107,7 +108,8 @@ func watchedState(p *witnessv1.Pair) (State, bool) {
 // outageState words the condition's service, and returns false if there is nothing wrong with it. A procedure that has
 // stopped the primary gives the outage its name.
 func outageState(p *witnessv1.Pair) (State, bool) {
-	c, primary := conditionOf(p), findHost(p, p.GetPrimary())
+	c := conditionOf(p)
+	primary := findHost(p, p.GetPrimary())
 	if c.GetService() == serviceSplit {
 		return State{"TWO PRIMARIES", Split, c.GetSecondWriter() + " also reports that it accepts writes"}, true
 	}
@@ -121,7 +123,8 @@ func outageState(p *witnessv1.Pair) (State, bool) {
 		return State{}, false
 	case a.GetStopsPrimary():
 		s := activityState(p, a)
-		if s.Level = Outage; c.GetService() != serviceDown {
+		s.Level = Outage
+		if c.GetService() != serviceDown {
 			s.Note += "; " + overdueText(primary, p.GetPrimary())
 		}
 		return s, true
@@ -140,7 +143,7 @@ func outageState(p *witnessv1.Pair) (State, bool) {
 func servingState(p *witnessv1.Pair) State {
 	s, unprotected := protectionState(p)
 	a := runningProcedure(p)
-	if a == nil || unprotected && a.GetBackground() {
+	if a == nil || (unprotected && a.GetBackground()) {
 		return s
 	}
 	busy := activityState(p, a)
@@ -151,7 +154,8 @@ func servingState(p *witnessv1.Pair) State {
 	case !mirror.GetFresh() && !p.GetAsOf().GetStale():
 		busy.Level, busy.Note = s.Level, busy.Note+"; "+overdueText(mirror, p.GetMirror())
 	case conditionOf(p).GetProtection() == protectionExposed:
-		busy.Level, busy.Note = s.Level, busy.Note+"; exposed"
+		busy.Level = s.Level
+		busy.Note = busy.Note + "; exposed"
 	case conditionOf(p).GetProtection() == protectionPaused:
 		busy.Note += "; " + s.Word
 	}
@@ -183,7 +187,8 @@ func armedNote(p *witnessv1.Pair) string {
 	if p.GetAsOf().GetStale() {
 		return cmp.Or(layoutNote(p), drainNote(p), sharedPlaceNote(p))
 	}
-	replica, warning := replicaTrouble(p), worstWarning(p)
+	replica := replicaTrouble(p)
+	warning := worstWarning(p)
 	if warning != "" {
 		warning = joinClauses(replica, warning)
 	}

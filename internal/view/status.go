@@ -25,10 +25,12 @@ func (v View) StatusWithPairs(s *witnessv1.GetStatusResponse, alone bool, pairs 
 			table.Warn) + "\n" + table.Clean("the other nodes when it was removed: "+strings.Join(others, ", ")) + "\n"
 	}
 	var b strings.Builder
-	leader, style := "leader "+s.GetLeader(), table.Faint
+	leader := "leader " + s.GetLeader()
+	style := table.Faint
 	switch s.GetLeader() {
 	case "":
-		leader, style = "NO LEADER IS KNOWN", table.Bad
+		leader = "NO LEADER IS KNOWN"
+		style = table.Bad
 	case s.GetNode():
 		leader = "the leader"
 	}
@@ -98,9 +100,11 @@ func Versions(s *witnessv1.GetStatusResponse) table.Cell {
 		}
 		versions[i] = strings.Join(nodes[version], ", ") + verb + version
 	}
-	text, style := strings.Join(versions, "; "), table.Plain
+	text := strings.Join(versions, "; ")
+	style := table.Plain
 	if len(versions) > 1 {
-		text, style = "DIFFERENT VERSIONS: "+text, table.Warn
+		text = "DIFFERENT VERSIONS: " + text
+		style = table.Warn
 	}
 	return table.Cell{Text: text, Style: style}
 }
@@ -237,12 +241,14 @@ func Nodes(s *witnessv1.GetStatusResponse, alone bool) table.Table {
 		t.Columns = append(t.Columns, table.Column{Title: "PLACE", Min: 12, Drop: 2})
 	}
 	for _, n := range s.GetNodes() {
-		mark, role := table.Cell{}, table.Cell{Text: "follower"}
+		mark := table.Cell{}
+		role := table.Cell{Text: "follower"}
 		switch {
 		case n.GetLeader():
 			role = table.Cell{Text: "leader", Style: table.Good}
 		case inactiveRole(s, n) != "" && !alone:
-			mark, role = table.Cell{Text: "!", Style: table.Bad}, table.Cell{Text: inactiveRole(s, n), Style: table.Bad}
+			mark = table.Cell{Text: "!", Style: table.Bad}
+			role = table.Cell{Text: inactiveRole(s, n), Style: table.Bad}
 		case !n.GetVoter():
 			role = table.Cell{Text: "no vote", Style: table.Warn}
 		}

@@ -133,22 +133,28 @@ func memberStatus(p *witnessv1.Pair, name string) table.Cell {
 
 // memberState is the state of the primary or the mirror in a few words.
 func memberState(p *witnessv1.Pair, name string) table.Cell {
-	h, primary := findHost(p, name), name == p.GetPrimary()
+	h := findHost(p, name)
+	primary := name == p.GetPrimary()
 	e := h.GetReport().GetEngine()
-	state, style := "not replicating", table.Bad
+	state := "not replicating"
+	style := table.Bad
 	switch {
 	case p.GetAsOf().GetStale():
-		state, style = "unknown", table.Warn
+		state = "unknown"
+		style = table.Warn
 	case !h.GetFresh():
 		state = "unreachable"
 	case isStarting(h):
-		state, style = "unknown: "+startingText, table.Warn
+		state = "unknown: " + startingText
+		style = table.Warn
 	case !e.GetRunning():
 		state = "database not running"
 	case e.GetWatched():
-		state, style = "reports the role "+cmp.Or(e.GetRole(), "none"), table.Plain
+		state = "reports the role " + cmp.Or(e.GetRole(), "none")
+		style = table.Plain
 	case primary && Serves(p):
-		state, style = "accepts writes", table.Plain
+		state = "accepts writes"
+		style = table.Plain
 	case primary && CommitsWait(p):
 		state = "commits wait"
 	case primary:
@@ -156,7 +162,8 @@ func memberState(p *witnessv1.Pair, name string) table.Cell {
 	case h.GetReport().GetServing():
 		state = "reports that it accepts writes"
 	case e.GetFollowing():
-		state, style = "replicating", table.Plain
+		state = "replicating"
+		style = table.Plain
 	}
 	return table.Cell{Text: state, Style: style}
 }
@@ -182,8 +189,10 @@ func failoverStatus(p *witnessv1.Pair) table.Cell {
 // Replication shows the replication mode and the mirror's lag. The lag in seconds is the age of the oldest acknowledged
 // commit that the mirror lacks.
 func Replication(p *witnessv1.Pair) table.Cell {
-	primary, mirror := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
-	e, m := primary.GetReport().GetEngine(), mirror.GetReport().GetEngine()
+	primary := findHost(p, p.GetPrimary())
+	mirror := findHost(p, p.GetMirror())
+	e := primary.GetReport().GetEngine()
+	m := mirror.GetReport().GetEngine()
 	if p.GetAsOf().GetStale() || !primary.GetFresh() || !e.GetRunning() {
 		return table.Cell{Text: "lag unknown: no current data from the primary", Style: table.Warn}
 	}
@@ -192,7 +201,8 @@ func Replication(p *witnessv1.Pair) table.Cell {
 	}
 	synchronous := e.GetMirrorAttached() && e.GetCommits() == commitsHeld && p.GetRight() == witnessv1.Right_RIGHT_LEASED
 	hasPosition := e.GetMirrorAttached() && e.GetMirrorFlushed() > 0
-	size, age := "size unknown", "time unknown"
+	size := "size unknown"
+	age := "time unknown"
 	if hasPosition {
 		size = distance(e.GetMirrorFlushed(), e.GetPosition())
 	}
@@ -220,9 +230,12 @@ func Replication(p *witnessv1.Pair) table.Cell {
 
 // softwareText names the engine and the versions of the servers and agents, for each host if they differ.
 func softwareText(p *witnessv1.Pair) string {
-	primary, mirror := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
+	primary := findHost(p, p.GetPrimary())
+	mirror := findHost(p, p.GetMirror())
 	versions := func(a, b string) string {
-		if a, b = cmp.Or(a, "unknown"), cmp.Or(b, "unknown"); a == b {
+		a = cmp.Or(a, "unknown")
+		b = cmp.Or(b, "unknown")
+		if a == b {
 			return a
 		}
 		return fmt.Sprintf("%s on %s, %s on %s", a, p.GetPrimary(), b, p.GetMirror())
@@ -245,7 +258,8 @@ func ConnectionString(p *witnessv1.Pair) string {
 		if err != nil || m.GetEngine() != enginePostgres {
 			return ""
 		}
-		hosts, ports = append(hosts, host), append(ports, port)
+		hosts = append(hosts, host)
+		ports = append(ports, port)
 	}
 	if len(hosts) == 0 || requiresGate(p) {
 		return ""

@@ -9,7 +9,8 @@ import (
 
 // rtoText compares the estimated write downtime of a failover with the RTO.
 func rtoText(p *witnessv1.Pair) string {
-	e, target := p.GetEstimate(), p.GetPolicy().GetRto()
+	e := p.GetEstimate()
+	target := p.GetPolicy().GetRto()
 	text := "unknown"
 	if e != nil {
 		text = estimateText(target, e.GetOutage(), e.GetOutageOpen(), "a failover now would take about ")
@@ -23,7 +24,8 @@ func rtoText(p *witnessv1.Pair) string {
 // rpoText leads with the estimated data loss of a failover. The RPO is only an alert threshold, and must not read as
 // the loss that a synchronous pair allows.
 func rpoText(p *witnessv1.Pair) string {
-	e, target := p.GetEstimate(), p.GetPolicy().GetRpo()
+	e := p.GetEstimate()
+	target := p.GetPolicy().GetRpo()
 	text := "unknown"
 	switch {
 	case e == nil:
@@ -120,7 +122,8 @@ func noLossText(c *witnessv1.Cost) string {
 
 // Impact describes the downtime and data loss of the last change of primary or outage.
 func Impact(p *witnessv1.Pair) string {
-	c, text := p.GetCost(), ""
+	c := p.GetCost()
+	text := ""
 	if c.GetOutageMore() {
 		text = "more than "
 	}

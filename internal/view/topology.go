@@ -27,7 +27,8 @@ func Topology(p *witnessv1.Pair) (primary Copy, standbys []Copy) {
 		return Copy{Host: host, Role: Role(p, host), Site: siteOf(p, host), State: state,
 			Link: table.Cell{Text: "unknown", Style: table.Faint}}
 	}
-	mirror, source := newCopy(p.GetMirror(), memberState(p, p.GetMirror())), currentEngine(p, p.GetPrimary())
+	mirror := newCopy(p.GetMirror(), memberState(p, p.GetMirror()))
+	source := currentEngine(p, p.GetPrimary())
 	switch {
 	case source.GetMirrorAttached():
 		mirror.Streaming, mirror.Link = true, table.Cell{Text: commitMode(source), Style: table.Warn}
@@ -41,7 +42,8 @@ func Topology(p *witnessv1.Pair) (primary Copy, standbys []Copy) {
 		mirror.Lag = formatMirrorLag(p)
 	}
 	if Attaching(p) && !mirror.Streaming {
-		mirror.State, mirror.Link.Style = table.Cell{Text: "rejoining", Style: table.Warn}, table.Warn
+		mirror.State = table.Cell{Text: "rejoining", Style: table.Warn}
+		mirror.Link.Style = table.Warn
 	}
 	standbys = []Copy{mirror}
 	for _, c := range p.GetReplicas() {
@@ -50,7 +52,9 @@ func Topology(p *witnessv1.Pair) (primary Copy, standbys []Copy) {
 		switch size, age := replicaLag(p, c); {
 		case currentEngine(p, replica.Host) == nil:
 		case c.GetReplicating():
-			replica.Streaming, replica.Link, replica.Lag = true, table.Cell{Text: "asynchronous"}, size+", "+age
+			replica.Streaming = true
+			replica.Link = table.Cell{Text: "asynchronous"}
+			replica.Lag = size + ", " + age
 		default:
 			replica.Link = table.Cell{Text: "not connected", Style: state.Style}
 		}

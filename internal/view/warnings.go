@@ -91,7 +91,7 @@ func sortBySeverity(list []*witnessv1.Warning) []*witnessv1.Warning {
 // HostWarnings are the warnings in a host's last report. A witness of an earlier release has only one text for all.
 func HostWarnings(h *witnessv1.HostState) []*witnessv1.Warning {
 	e := h.GetReport().GetEngine()
-	if list := e.GetWarnings(); e.GetWarning() == "" || len(list) > 0 && list[0].GetHost() != "" {
+	if list := e.GetWarnings(); e.GetWarning() == "" || (len(list) > 0 && list[0].GetHost() != "") {
 		return list
 	}
 	return []*witnessv1.Warning{{

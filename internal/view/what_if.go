@@ -41,17 +41,20 @@ func (v View) renderPredictions(list []*witnessv1.Prediction, terms predictionTe
 		{Title: terms.hostTitle, Min: 8, Good: maxNameWidth},
 		{Title: "AFTER", Right: true}, {Title: "WHY", Min: 16, Good: 30},
 	}}
-	count, shown := map[witnessv1.Fate]int{}, map[witnessv1.Fate]int{}
+	count := map[witnessv1.Fate]int{}
+	shown := map[witnessv1.Fate]int{}
 	var fates []witnessv1.Fate
 	for _, p := range list {
 		fate := p.GetFate()
-		if count[fate]++; count[fate] == 1 {
+		count[fate]++
+		if count[fate] == 1 {
 			fates = append(fates, fate)
 		}
 		if fate == witnessv1.Fate_FATE_SERVES && p.GetDetail() == "" {
 			continue
 		}
-		if shown[fate]++; shown[fate] <= maxListed {
+		shown[fate]++
+		if shown[fate] <= maxListed {
 			t.Rows = append(t.Rows, predictionRow(p, terms.fate(fate, 1)))
 		}
 	}
@@ -79,7 +82,9 @@ func predictionStyle(p *witnessv1.Prediction) table.Style {
 }
 
 func predictionRow(p *witnessv1.Prediction, outcome string) []table.Cell {
-	mark, style, after := "", predictionStyle(p), ""
+	mark := ""
+	style := predictionStyle(p)
+	after := ""
 	if p.GetOutage() != nil {
 		after = Duration(p.GetOutage().AsDuration())
 	}
@@ -139,9 +144,11 @@ func (v View) renderLost(m *witnessv1.ListPredictionsResponse) string {
 	for _, name := range m.GetNodes() {
 		lost = append(lost, "node "+name)
 	}
-	left, style := fmt.Sprintf("voting nodes: %d left, %d needed", m.GetVotersLeft(), m.GetVotersNeeded()), table.Plain
+	left := fmt.Sprintf("voting nodes: %d left, %d needed", m.GetVotersLeft(), m.GetVotersNeeded())
+	style := table.Plain
 	if m.GetVotersLeft() < m.GetVotersNeeded() {
-		left, style = left+": no failover is possible", table.Bad
+		left = left + ": no failover is possible"
+		style = table.Bad
 	}
 	return v.renderParagraph("lost: "+joinLimited(lost, maxListed), "", table.Plain) +
 		v.renderParagraph(left, "", style) + "\n"

@@ -7,7 +7,8 @@ import (
 
 // Writer describes which host accepts writes, and who granted its lease.
 func Writer(p *witnessv1.Pair) table.Cell {
-	name, h := p.GetPrimary(), findHost(p, p.GetPrimary())
+	name := p.GetPrimary()
+	h := findHost(p, p.GetPrimary())
 	sole := p.GetRight() == witnessv1.Right_RIGHT_SOLE
 	switch {
 	case p.GetStage() != witnessv1.Stage_STAGE_READY:

@@ -91,7 +91,9 @@ func parseList[V any](list string, known map[string]V) ([]string, error) {
 	return names, nil
 }
 
-func sickCompareSubjects(ctx context.Context, o sickOptions, subjectNames []string, faults []sickFault, l layout) error {
+func sickCompareSubjects(
+	ctx context.Context, o sickOptions, subjectNames []string, faults []sickFault, l layout,
+) error {
 	if o.runs < 1 || o.length < 2*steadyPeriod {
 		return fmt.Errorf("-runs must be positive, and -for at least %v", 2*steadyPeriod)
 	}

@@ -46,14 +46,16 @@ var needsSandbox = []string{
 	"innodb_max_purge_lag_wait", // Setting it changes nothing: the statement waits for the purge.
 }
 
-// MissingSettings is the value that names an object which does not exist. A server's error then has it instead of the setting.
+// MissingSettings is the value that names an object which does not exist. A server's error then has it instead of the
+// setting.
 const MissingSettings = "no_such_object"
 
 // texts holds values for free text. Any other text may be a path, an address or a command, so it is never changed.
 var texts = map[string][]string{
 	"timezone": {"Asia/Kathmandu"}, "log_timezone": {"Asia/Kathmandu"}, "datestyle": {"German"},
 	"search_path": {"pg_catalog"}, "lc_monetary": {"C"}, "lc_numeric": {"C"}, "lc_time": {"C"},
-	"default_text_search_config": {"pg_catalog.german"}, "default_tablespace": {MissingSettings}, "cluster_name": {"other"},
+	"default_text_search_config": {"pg_catalog.german"}, "default_tablespace": {MissingSettings},
+	"cluster_name":             {"other"},
 	"shared_preload_libraries": {"pg_stat_statements", MissingSettings}, "session_preload_libraries": {MissingSettings},
 	"log_line_prefix": {""}, "recovery_target_name": {"before"}, "synchronous_standby_names": {"reports"},
 

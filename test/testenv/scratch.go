@@ -23,8 +23,8 @@ done
 grep -o " $0/[^ ]*" /proc/mounts | xargs -r umount -l
 rm -rf "$0" /etc/postgresql/*/"${0##*/}"* 2>/dev/null || { sleep 1; rm -rf "$0"; }`
 
-// RunInScratchDir is for TestMain. It creates the directory, passes it to begin, and runs atOnce tests in parallel unless
-// -parallel is set. The tests mostly wait for servers, so one per CPU would be too few.
+// RunInScratchDir is for TestMain. It creates the directory, passes it to begin, and runs atOnce tests in parallel
+// unless -parallel is set. The tests mostly wait for servers, so one per CPU would be too few.
 //
 // Servers outlive their agent, so a separate process kills everything that works in the directory, however the
 // tests exit. Pdeathsig would fire too early, when the starting thread exits.

@@ -29,7 +29,7 @@ func (a Access) CoversRequest(r pair.Record, wish pair.AdminRequest) bool {
 	switch req := wish.(type) {
 	case pair.AddReplicaRequest:
 		known, present := r.Host(req.Replica.Host)
-		adds = !present || req.Replica.Instance != "" && req.Replica.Instance != known.Instance
+		adds = !present || (req.Replica.Instance != "" && req.Replica.Instance != known.Instance)
 	case pair.CommandRequest:
 		_, adds = req.Body.(pair.ReplaceMirror)
 	}
@@ -42,6 +42,6 @@ func (a Access) CoversKind(k campaign.Kind) bool { return a == nil || k.SelectsP
 
 // CoversCampaign reports whether the caller may start, see and stop a campaign.
 func (a Access) CoversCampaign(c campaign.Campaign) bool {
-	return a == nil || a.CoversKind(c.Kind) && len(c.Steps) > 0 &&
-		!slices.ContainsFunc(c.Steps, func(s campaign.Step) bool { return !a(s.Pair) })
+	return a == nil || (a.CoversKind(c.Kind) && len(c.Steps) > 0 &&
+		!slices.ContainsFunc(c.Steps, func(s campaign.Step) bool { return !a(s.Pair) }))
 }

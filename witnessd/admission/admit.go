@@ -43,7 +43,8 @@ type View struct {
 // WithCampaigns returns the view as it would be with these campaigns and their drains.
 func (v View) WithCampaigns(all []campaign.Campaign) View {
 	drained := campaign.Drained(all)
-	v.Campaigns, v.Drain = all, func(host pair.HostID) (campaign.Campaign, bool) {
+	v.Campaigns = all
+	v.Drain = func(host pair.HostID) (campaign.Campaign, bool) {
 		c, ok := drained[host]
 		return c, ok
 	}
@@ -82,7 +83,8 @@ func (d Decision) AddTo(v pair.Verdict) pair.Verdict {
 	for _, c := range d {
 		p := pair.Precondition{Name: c.Name, OK: c.Refusal == nil, Detail: c.Passed}
 		if !p.OK {
-			p.Reason, p.Detail = c.Refusal.Reason, c.Refusal.Detail
+			p.Reason = c.Refusal.Reason
+			p.Detail = c.Refusal.Detail
 		}
 		if !p.OK || c.Passed != "" {
 			v.Preconditions = append(v.Preconditions, p)
@@ -95,14 +97,15 @@ func (d Decision) AddTo(v pair.Verdict) pair.Verdict {
 func Admit(v View, p campaign.Pair, req Request) Decision {
 	r := &p.Record
 	effect := pair.PredictEffect(*r, p.Watch, req.Wish, v.Now)
-	if effect.Forced || effect.Repairs && req.Campaign == nil { // a campaign's exchange only prepares a planned move
+	if effect.Forced || (effect.Repairs && req.Campaign == nil) { // a campaign's exchange only prepares a planned move
 		return nil
 	}
 	_, drill := req.Wish.(pair.DrillRequest)
 	drained := Check{Name: "mirror's host is not drained",
 		Refusal: cmp.Or(v.CheckNotDrained(effect.Targets...), v.checkNoScript(effect.Targets))}
 	if drill {
-		drained.Name, drained.Passed = "no host is drained", "neither is"
+		drained.Name = "no host is drained"
+		drained.Passed = "neither is"
 	}
 	d := Decision{
 		drained,
@@ -149,7 +152,8 @@ func (v *View) AddPairTo(s *campaign.FleetView, p campaign.Pair) {
 
 // checkPause lets only an operator who could have known of a pause act in it.
 func (req Request) checkPause(p *campaign.Pair) *pair.Refusal {
-	r, unattended := &p.Record, req.Automatic || req.Campaign != nil && req.Campaign.IsUnattendedIn(p)
+	r := &p.Record
+	unattended := req.Automatic || (req.Campaign != nil && req.Campaign.IsUnattendedIn(p))
 	if req.Campaign != nil && r.Mode == pair.ModeAutomatic {
 		return req.Campaign.CheckSkipped(p)
 	}
@@ -163,7 +167,7 @@ func (req Request) checkPause(p *campaign.Pair) *pair.Refusal {
 // checkRunningWork keeps routine campaigns from preempting a procedure such as a replica's reclone, which may have run
 // for hours. The other campaigns were ordered to move the primary, and so preempt like an operator's switchover.
 func (req Request) checkRunningWork(r *pair.Record) *pair.Refusal {
-	if c := req.Campaign; c == nil || c.Kind != campaign.Restart && c.Kind != campaign.Run {
+	if c := req.Campaign; c == nil || (c.Kind != campaign.Restart && c.Kind != campaign.Run) {
 		return nil
 	}
 	return campaign.CheckNoBackgroundWork(r)

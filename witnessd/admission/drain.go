@@ -58,10 +58,12 @@ func (v *View) checkDrainsStaySafe(before *pair.Record, after pair.Record) *pair
 }
 
 func (v *View) predictWithoutDrained(r pair.Record) *pair.Refusal {
-	lost, first := pair.Lost{Hosts: map[pair.HostID]bool{}}, pair.HostID("")
+	lost := pair.Lost{Hosts: map[pair.HostID]bool{}}
+	first := pair.HostID("")
 	for _, m := range r.Hosts() {
 		if v.mayBeSwitchedOff(m.Host) {
-			lost.Hosts[m.Host], first = true, cmp.Or(first, m.Host)
+			lost.Hosts[m.Host] = true
+			first = cmp.Or(first, m.Host)
 		}
 	}
 	bad := v.CheckNotDrained(first)
@@ -85,7 +87,8 @@ func (v *View) mayBeSwitchedOff(host pair.HostID) bool {
 	if !listed || c.UnderWay() || v.Boot == nil || len(c.Outcome.Boots) != len(c.Hosts)*len(unknownBoot) {
 		return drained
 	}
-	then, now := c.Outcome.Boots[i*len(unknownBoot):][:len(unknownBoot)], v.EncodeBoots(host)
+	then := c.Outcome.Boots[i*len(unknownBoot):][:len(unknownBoot)]
+	now := v.EncodeBoots(host)
 	return then == now || then == unknownBoot || now == unknownBoot
 }
 
@@ -161,7 +164,7 @@ func (v View) DrainedMachines(nodes []pair.Node, describe func(pair.HostID) pair
 		hosts := v.listStillDrained(i)
 		machines = append(machines, hosts...)
 		for _, n := range nodes {
-			if len(hosts) > 0 && (c.DrainsPlace(n.Place) || c.Place != "" && n.Up && n.PlaceUnknown) {
+			if len(hosts) > 0 && (c.DrainsPlace(n.Place) || (c.Place != "" && n.Up && n.PlaceUnknown)) {
 				machines = append(machines, pair.HostID(n.ID))
 			}
 		}

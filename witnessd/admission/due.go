@@ -55,7 +55,9 @@ func Due(v View, s Schedule, pairs []*campaign.Pair) (next Schedule, acts []camp
 		return cmp.Or(cmp.Compare(lastDrill(&a.Record, v.Wall), lastDrill(&b.Record, v.Wall)),
 			cmp.Compare(a.Record.Name, b.Record.Name))
 	})
-	drilled, failbacks, checkCampaigns := slices.Collect(v.Drilled), 0, v.indexCampaigns()
+	drilled := slices.Collect(v.Drilled)
+	failbacks := 0
+	checkCampaigns := v.indexCampaigns()
 	next.refused = map[pair.ID]pair.Reason{}
 	for _, p := range pairs {
 		r := &p.Record
@@ -98,14 +100,16 @@ func (s *Schedule) submitWhenCurrent(p *campaign.Pair, wish pair.AdminRequest, n
 	if p.Watch.ReportsCurrentFor(p.Record, wish, now) {
 		return campaign.Submit{Pair: p.Record.ID, Wish: wish}
 	}
-	s.Next, s.refreshing = now.Add(refreshInterval), append(s.refreshing, p.Record.ID)
+	s.Next = now.Add(refreshInterval)
+	s.refreshing = append(s.refreshing, p.Record.ID)
 	return campaign.Refresh{Pair: p.Record.ID}
 }
 
 // indexCampaigns returns a check that refuses a pair while a running campaign works on it or on one of its hosts. That
 // campaign may be moving the primary the other way.
 func (v *View) indexCampaigns() func(*pair.Record) *pair.Refusal {
-	pairs, hosts := map[pair.ID]string{}, map[pair.HostID]string{}
+	pairs := map[pair.ID]string{}
+	hosts := map[pair.HostID]string{}
 	for _, c := range v.Campaigns {
 		if !c.UnderWay() || c.IsEarly(v.Wall) {
 			continue
@@ -114,7 +118,8 @@ func (v *View) indexCampaigns() func(*pair.Record) *pair.Refusal {
 			hosts[host] = c.ID
 		}
 		for _, s := range c.Steps {
-			if pairs[s.Pair] = c.ID; s.Pair == "" {
+			pairs[s.Pair] = c.ID
+			if s.Pair == "" {
 				hosts[s.Host] = c.ID
 			}
 		}

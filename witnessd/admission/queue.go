@@ -83,7 +83,7 @@ func (q *Queue[H, P]) RunNext(handleHeartbeat func(H), admit func(P)) bool {
 
 // Ready reports whether RunNext has work.
 func (q *Queue[H, P]) Ready() bool {
-	return len(q.leases)+len(q.heartbeats) > 0 || len(q.waiting) > 0 && q.hasFreeSlot()
+	return len(q.leases)+len(q.heartbeats) > 0 || (len(q.waiting) > 0 && q.hasFreeSlot())
 }
 
 // Remove forgets a pair and frees its slot.

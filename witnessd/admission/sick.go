@@ -73,7 +73,8 @@ func ShouldLeave(r *pair.Record, w *pair.Watch, now pair.Instant) bool {
 // Scan returns the actions that leave sick primaries now. It takes the pairs for which [ShouldLeave] holds.
 func (s *SickHosts) Scan(v View, pairs []*campaign.Pair) (acts []campaign.Action) {
 	maps.DeleteFunc(s.episodes, func(_ pair.HostID, e episode) bool { return v.Now.Sub(e.last) > forgetDelay })
-	if s.Next = v.Now.Add(sickScanInterval); len(s.episodes) == 0 {
+	s.Next = v.Now.Add(sickScanInterval)
+	if len(s.episodes) == 0 {
 		s.Next = pair.Never
 	}
 	for _, p := range pairs {
@@ -83,7 +84,8 @@ func (s *SickHosts) Scan(v View, pairs []*campaign.Pair) (acts []campaign.Action
 		if wish := leaveRequest(p, v.Now); p.Watch.ReportsCurrentFor(p.Record, wish, v.Now) {
 			acts = append(acts, campaign.Submit{Pair: p.Record.ID, Wish: wish})
 		} else {
-			s.Next, acts = v.Now.Add(refreshInterval), append(acts, campaign.Refresh{Pair: p.Record.ID})
+			s.Next = v.Now.Add(refreshInterval)
+			acts = append(acts, campaign.Refresh{Pair: p.Record.ID})
 		}
 	}
 	return acts
@@ -91,7 +93,8 @@ func (s *SickHosts) Scan(v View, pairs []*campaign.Pair) (acts []campaign.Action
 
 // CheckLeave returns why the witness does not leave a sick primary now, or nil if it does.
 func (s *SickHosts) CheckLeave(v View, p *campaign.Pair) *pair.Refusal {
-	r, wish := &p.Record, leaveRequest(p, v.Now)
+	r := &p.Record
+	wish := leaveRequest(p, v.Now)
 	bad := cmp.Or(checkIdle(r), checkNotStrict(r), checkNotLeftRecently(r, v.Wall), s.checkNotMany(&v, p))
 	if bad != nil { // these spare the costlier checks when a storage system fails under thousands of pairs
 		return bad
@@ -103,7 +106,8 @@ func (s *SickHosts) CheckLeave(v View, p *campaign.Pair) *pair.Refusal {
 }
 
 func leaveRequest(p *campaign.Pair, now pair.Instant) pair.SwitchoverRequest {
-	r, condition := &p.Record, "slow"
+	r := &p.Record
+	condition := "slow"
 	if p.Watch.Host(r, r.Primary, now).Current().Health.Disk == hosthealth.DiskHung {
 		condition = "hung"
 	}
@@ -144,7 +148,8 @@ func (s *SickHosts) checkNotMany(v *View, p *campaign.Pair) *pair.Refusal {
 			Detail: "the witness has a new leader, which waits for the other hosts to report whether they are sick too"}
 	}
 	began := s.episodes[p.Record.Primary].began
-	count, many := 0, max(minManyHosts, v.PairedHosts/hostsPerSickHost)
+	count := 0
+	many := max(minManyHosts, v.PairedHosts/hostsPerSickHost)
 	for _, e := range s.episodes {
 		if e.began.Sub(began).Abs() <= togetherInterval {
 			count++

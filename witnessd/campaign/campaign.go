@@ -129,7 +129,8 @@ func (c Campaign) Follow(before, after pair.Record) Campaign {
 		return c
 	}
 	if p := after.Procedure; p != nil && p.Campaign == c.ID && before.Procedure == nil {
-		step, i := Step{Pair: after.ID, Host: before.Primary}, c.findStep(after.ID, Waiting)
+		step := Step{Pair: after.ID, Host: before.Primary}
+		i := c.findStep(after.ID, Waiting)
 		if i >= 0 {
 			step = c.Steps[i]
 		}
@@ -146,7 +147,8 @@ func (c Campaign) Follow(before, after pair.Record) Campaign {
 	}
 	step := c.Steps[i].withOutcome(p.ID, after.Last)
 	if p.Kind == pair.KindExchange && step.State == Done { // an undrain's switchover is still to come
-		step.State, step.Epoch = Waiting, after.Epoch
+		step.State = Waiting
+		step.Epoch = after.Epoch
 		if !c.UnderWay() {
 			step.State = Left
 		}
@@ -158,11 +160,14 @@ func (c Campaign) Follow(before, after pair.Record) Campaign {
 func (s Step) withOutcome(procedure string, last *pair.Outcome) Step {
 	switch {
 	case last == nil || last.Procedure.ID != procedure: // the witness was restored
-		s.State, s.Detail = Failed, "how it ended is not known"
+		s.State = Failed
+		s.Detail = "how it ended is not known"
 	case last.Done:
 		s.State = Done
 	default:
-		s.State, s.Reason, s.Detail = Failed, last.Reason, last.Detail
+		s.State = Failed
+		s.Reason = last.Reason
+		s.Detail = last.Detail
 	}
 	return s
 }
@@ -343,14 +348,15 @@ func Prune(all []Campaign, exists func(pair.ID) bool) []Campaign {
 		for _, c := range all {
 			for _, host := range c.Hosts {
 				if c.Kind == Drain && !matters[host] && slices.ContainsFunc(c.Hosts, of) {
-					matters[host], more = true, true
+					matters[host] = true
+					more = true
 				}
 			}
 		}
 	}
 	var kept []Campaign
 	for i, c := range all {
-		if len(all)-i <= newest || c.UnderWay() || c.Kind != Restart && slices.ContainsFunc(c.Hosts, of) {
+		if len(all)-i <= newest || c.UnderWay() || (c.Kind != Restart && slices.ContainsFunc(c.Hosts, of)) {
 			kept = append(kept, c)
 		}
 	}

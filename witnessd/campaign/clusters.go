@@ -50,8 +50,9 @@ func (c Campaign) listClusterRisks(hosts []pair.HostID, s FleetView, since pair.
 	members := listLostMembers(lost, s)
 	for _, x := range s.Clusters {
 		for _, h := range x.Hosts {
-			if lost.Hosts[h.Host] || c.DrainsPlace(h.Place) || h.PlaceUnknown && c.Selectors() != nil {
-				lost.Hosts[h.Host], members = true, append(members, h.Member)
+			if lost.Hosts[h.Host] || c.DrainsPlace(h.Place) || (h.PlaceUnknown && c.Selectors() != nil) {
+				lost.Hosts[h.Host] = true
+				members = append(members, h.Member)
 			}
 		}
 	}

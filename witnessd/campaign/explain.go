@@ -20,7 +20,8 @@ func (c Campaign) Preview(p Pair, step Step, now pair.Instant) (Step, *pair.Refu
 	case step.Replica:
 		c.Steps = nil // as in checkSwitchover
 		if bad := c.checkRequest(p, c.restartRequest(step.Host), now); bad != nil {
-			step.Reason, step.Detail = bad.Reason, bad.Detail
+			step.Reason = bad.Reason
+			step.Detail = bad.Detail
 		}
 		return step, nil
 	case c.returningReplica(r) != "": // an exchange is refused until the undrain has begun

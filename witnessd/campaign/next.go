@@ -110,7 +110,8 @@ func Next(c Campaign, w Watch, s FleetView) (Watch, []Action) {
 		return Watch{}, acts
 	}
 	if !w.begun {
-		w.begun, w.since = true, s.Now
+		w.begun = true
+		w.since = s.Now
 	}
 	switch c.Kind {
 	case SiteSwitch:
@@ -126,7 +127,8 @@ func Next(c Campaign, w Watch, s FleetView) (Watch, []Action) {
 	}
 	idle := v.moving == 0 && len(v.todo) == 0 && len(v.unprotected) == 0 && v.replica == ""
 	if checking := idle && program != Begun; checking != w.checking {
-		w.checking, w.checkingSince = checking, s.Now
+		w.checking = checking
+		w.checkingSince = s.Now
 	}
 	if len(v.failed) > 0 {
 		if v.moving > 0 {
@@ -158,14 +160,15 @@ func (c Campaign) startSteps(v progress, now pair.Instant) (acts []Action) {
 	occupied := v.moving + len(v.unprotected) + v.halfway
 	for _, last := range [...]bool{false, true} { // work on a replica gets as much time as possible
 		for i, p := range v.todo {
-			if i >= v.halfway && occupied >= c.AtOnce || v.replica != "" {
+			if (i >= v.halfway && occupied >= c.AtOnce) || v.replica != "" {
 				break
 			}
 			if (p.Record.Procedure != nil) != last {
 				continue
 			}
 			if act := c.startStep(*p, v.steps[p.Record.ID], now); act != nil {
-				acts, occupied = append(acts, act), occupied+1
+				acts = append(acts, act)
+				occupied = occupied + 1
 			}
 		}
 	}
@@ -210,7 +213,8 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s FleetView) (Watch, 
 		}
 	case host != "":
 		s.Nodes = nil // a program must not restart its host
-		risks, timeout = append(listRisks(host), c.listWorkOn(host, s)...), max(timeout, readyTimeout)
+		risks = append(listRisks(host), c.listWorkOn(host, s)...)
+		timeout = max(timeout, readyTimeout)
 	}
 	switch {
 	case len(risks) > 0 && s.Now.Sub(w.checkingSince) < timeout:
@@ -247,16 +251,17 @@ func (c Campaign) measureProgress(s FleetView, current pair.HostID) (v progress)
 		v.replica = cmp.Or(v.replica, awaitedReplica(*p, steps[""], s.Now))
 		pairSteps := steps[p.Record.ID]
 		taken := slices.ContainsFunc(pairSteps, func(s Step) bool { return s.State == Done && !s.Replica })
-		under := p.Record.Procedure != nil && p.Record.Procedure.Campaign == c.ID ||
+		under := (p.Record.Procedure != nil && p.Record.Procedure.Campaign == c.ID) ||
 			slices.ContainsFunc(pairSteps, func(s Step) bool { return s.State == Begun })
 		switch wanted := c.needsStep(p.Record, pairSteps, current); {
 		case under, wanted && p.Watch.Pending.Active, c.primaryArriving(p.Record, current):
 			v.moving++
 		case wanted && slices.ContainsFunc(pairSteps, func(s Step) bool { return s.Epoch != 0 }):
-			v.todo, v.halfway = slices.Insert(v.todo, 0, p), v.halfway+1
+			v.todo = slices.Insert(v.todo, 0, p)
+			v.halfway = v.halfway + 1
 		case wanted:
 			v.todo = append(v.todo, p)
-		case (taken || current != "" && hasMember(p.Record, current)) && !c.hasRecovered(*p, s.Now):
+		case (taken || (current != "" && hasMember(p.Record, current))) && !c.hasRecovered(*p, s.Now):
 			v.unprotected = append(v.unprotected, p)
 		}
 	}
@@ -283,12 +288,12 @@ func (c Campaign) needsStep(r pair.Record, pairSteps []Step, current pair.HostID
 // primaryArriving reports whether another procedure or a drill is moving a primary to a host that must be emptied.
 func (c Campaign) primaryArriving(r pair.Record, current pair.HostID) bool {
 	empty := func(host pair.HostID) bool {
-		return c.Kind == Drain && slices.Contains(c.Hosts, host) || current != "" && host == current
+		return (c.Kind == Drain && slices.Contains(c.Hosts, host)) || (current != "" && host == current)
 	}
 	return slices.ContainsFunc(r.Activities(), func(a pair.Activity) bool {
 		own := r.Procedure != nil && r.Procedure.ID == a.ID && r.Procedure.Campaign == c.ID
 		return !own && empty(a.FuturePrimary)
-	}) || r.Drill != nil && empty(r.Drill.Home)
+	}) || (r.Drill != nil && empty(r.Drill.Home))
 }
 
 func hasMember(r pair.Record, host pair.HostID) bool {
@@ -389,7 +394,8 @@ func (c Campaign) whatFailed(failed Step, s FleetView) string {
 }
 
 func (c Campaign) whatWasDone() string {
-	pairs, hosts := 0, 0
+	pairs := 0
+	hosts := 0
 	for _, s := range c.Steps {
 		switch {
 		case s.State != Done, s.Replica:

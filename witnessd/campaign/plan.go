@@ -55,7 +55,8 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 	case Run:
 		// Hosts with the fewest primaries go first, so that mirrors are done before their primaries move to them.
 		// Hosts that have only replicas precede them all.
-		primaries, isMember := map[pair.HostID]int{}, map[pair.HostID]int{}
+		primaries := map[pair.HostID]int{}
+		isMember := map[pair.HostID]int{}
 		for _, r := range records {
 			primaries[r.Primary]++
 			isMember[r.Primary], isMember[r.Mirror] = 1, 1
@@ -82,7 +83,8 @@ func PlanReplicaRestarts(r pair.Record) (steps []Step) {
 // planUndrain adds a step for each pair that drains have moved off the hosts. A pair that is already back needs
 // no work.
 func (c Campaign) planUndrain(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.Refusal) {
-	drained, known := Drained(earlier), false
+	drained := Drained(earlier)
+	known := false
 	for _, host := range o.Hosts {
 		moved := Moved(earlier, host)
 		known = known || len(moved) > 0 || drained[host].Kind == Drain
@@ -105,7 +107,8 @@ func (c Campaign) planSwitchover(o Order, records []pair.Record) (Campaign, *pai
 		if !slices.Contains(o.Pairs, r.ID) {
 			continue
 		}
-		c.Place, c.To = r.Name, "host="+string(r.Mirror)
+		c.Place = r.Name
+		c.To = "host=" + string(r.Mirror)
 		if o.To != "" && o.To != c.To {
 			return c, refuseNotMirror(r)
 		}

@@ -111,7 +111,8 @@ func (c Campaign) checkFuturePrimary(p Pair, host pair.HostID, now pair.Instant)
 
 // withRefusal ends a step that cannot go on.
 func (s Step) withRefusal(state State, bad *pair.Refusal) Step {
-	s.State, s.Reason = state, bad.Reason
+	s.State = state
+	s.Reason = bad.Reason
 	s.Detail = strings.ToValidUTF8(bad.Detail[:min(len(bad.Detail), maxReasonBytes)], "")
 	return s
 }

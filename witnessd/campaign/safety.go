@@ -34,7 +34,8 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 		withDrained.Hosts[m.Host] = true
 	}
 	for _, p := range s.Pairs {
-		r, lost := p.Record, lost
+		r := p.Record
+		lost := lost
 		if len(lost.Members(r)) == 0 {
 			continue
 		}
@@ -126,7 +127,8 @@ func finishUnsafe(risks []Step, s FleetView) Finish {
 			why = append(why, risk.Detail)
 			continue
 		}
-		if unsafe[risk.Pair] = true; len(f.Left) < maxLeftSteps {
+		unsafe[risk.Pair] = true
+		if len(f.Left) < maxLeftSteps {
 			f.Left = append(f.Left, risk)
 		}
 	}

@@ -30,7 +30,7 @@ func (c Campaign) IsEarly(wall int64) bool { return wall < c.At && c.IsScheduled
 // switch that was not scheduled still completes a pair that it has begun, whose roles would otherwise stay halfway.
 func (c Campaign) IsUnattendedIn(p *Pair) bool {
 	halfway := (c.Kind == Undrain || c.Kind == SiteSwitch) && c.hasBegunIn(p)
-	return c.At != 0 || p.PausedAt > c.Started && !halfway
+	return c.At != 0 || (p.PausedAt > c.Started && !halfway)
 }
 
 func (c Campaign) hasBegunIn(p *Pair) bool {
@@ -40,7 +40,7 @@ func (c Campaign) hasBegunIn(p *Pair) bool {
 // CheckSkipped refuses a pair that was paused between the scheduled time and its turn. A resume does not lift that,
 // because the operator was told at the pause that the pair would be skipped.
 func (c Campaign) CheckSkipped(p *Pair) *pair.Refusal {
-	if c.At == 0 || c.hasBegunIn(p) || p.Record.Mode == pair.ModeAutomatic && p.ResumedAt <= c.At {
+	if c.At == 0 || c.hasBegunIn(p) || (p.Record.Mode == pair.ModeAutomatic && p.ResumedAt <= c.At) {
 		return nil
 	}
 	return &pair.Refusal{Reason: pair.ReasonNotAutomatic, Do: "repeat the command",

@@ -14,13 +14,15 @@ func (k Kind) MovesSite() bool { return k == SiteSwitch || k == SiteFailover }
 // PlanSite is [Plan] for a site switch or a site failover. The reports in the view decide between possible targets.
 func PlanSite(o Order, s FleetView) (Campaign, *pair.Refusal) {
 	c := Campaign{Kind: o.Kind, Place: o.Place, To: o.To, SiteOff: o.SiteOff, AtOnce: o.AtOnce}
-	named, from := toSet(o.Pairs), toSet(o.Hosts)
+	named := toSet(o.Pairs)
+	from := toSet(o.Hosts)
 	for _, p := range s.Pairs {
 		r := p.Record
 		if !named[r.ID] && !from[r.Primary] && !(from[r.Mirror] && c.isHalfSwitched(r)) {
 			continue
 		}
-		step, target := Step{Pair: r.ID, State: Waiting}, c.chooseTarget(p, s.Now)
+		step := Step{Pair: r.ID, State: Waiting}
+		target := c.chooseTarget(p, s.Now)
 		switch {
 		case named[r.ID] && target == "":
 			return c, c.refuseNoTarget(r)
@@ -63,7 +65,7 @@ func (c Campaign) refuseNoTarget(r pair.Record) *pair.Refusal {
 // failover it does not read c.Steps, so a caller may collect the results for [Campaign.MoveAll].
 func (c Campaign) FollowSite(before, after pair.Record) (Step, bool) {
 	p := cmp.Or(before.Procedure, after.Procedure)
-	if p == nil || p.Campaign != c.ID || before.Procedure != nil && after.Procedure != nil {
+	if p == nil || p.Campaign != c.ID || (before.Procedure != nil && after.Procedure != nil) {
 		return Step{}, false
 	}
 	step := Step{Pair: after.ID, Host: p.Target, State: Begun, Epoch: p.Epoch}

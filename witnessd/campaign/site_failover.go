@@ -23,7 +23,9 @@ const maxPromotionsPerRound = 500
 // nextSiteFailover is [Next] for a site failover.
 func (c Campaign) nextSiteFailover(w Watch, s FleetView) (Watch, []Action) {
 	var acts []Action
-	index, open, started := c.indexSteps(), false, 0
+	index := c.indexSteps()
+	open := false
+	started := 0
 	for i := range s.Pairs {
 		p := &s.Pairs[i]
 		j, selected := index[p.Record.ID]
@@ -39,7 +41,8 @@ func (c Campaign) nextSiteFailover(w Watch, s FleetView) (Watch, []Action) {
 			acts = append(acts, act)
 		}
 		if _, starts := act.(Submit); starts {
-			if started++; started == maxPromotionsPerRound {
+			started++
+			if started == maxPromotionsPerRound {
 				break
 			}
 		}
@@ -86,7 +89,8 @@ func (c Campaign) leaveAlone(p Pair, step Step, late bool, now pair.Instant) Act
 		return Move{step.withRefusal(Failed, &pair.Refusal{Reason: pair.ReasonStaleEpoch,
 			Detail: fmt.Sprintf("its epoch has changed from %d to %d, with primary %s", step.Epoch, r.Epoch, r.Primary)})}
 	case bad == nil:
-		step.State, step.Detail = Done, fmt.Sprintf("it has already moved to %s", r.Primary)
+		step.State = Done
+		step.Detail = fmt.Sprintf("it has already moved to %s", r.Primary)
 		return Move{step}
 	case late && r.Procedure == nil:
 		return Move{step.withRefusal(Failed, &pair.Refusal{Reason: bad.Reason,
@@ -170,7 +174,9 @@ func (c Campaign) followPromotion(step Step, procedure string, r pair.Record) St
 		step.Toll = new(r.Cost.Toll)
 	}
 	if step.State == Done && r.Policy.Strict && c.isSiteOff(r, r.Mirror) {
-		step.State, step.Reason, step.Detail = Failed, pair.ReasonStrict, strictAloneText
+		step.State = Failed
+		step.Reason = pair.ReasonStrict
+		step.Detail = strictAloneText
 	}
 	return step
 }
@@ -179,7 +185,8 @@ func (c Campaign) followPromotion(step Step, procedure string, r pair.Record) St
 func (c Campaign) previewPromotion(p Pair, step Step, now pair.Instant) (Step, *pair.Refusal) {
 	r := p.Record
 	request, bad := c.planPromotion(p, now)
-	if step.Host = request.Target; !p.Watch.Fresh(r, step.Host, now) {
+	step.Host = request.Target
+	if !p.Watch.Fresh(r, step.Host, now) {
 		return step, bad
 	}
 	plan := pair.PlanReplicaPromotion(r, p.Watch, step.Host, now)
@@ -204,7 +211,8 @@ func (c Campaign) summarizeFailover(s FleetView) Outcome {
 			failed = append(failed, step)
 		}
 		if step.Toll != nil {
-			promoted, worst = promoted+1, max(worst, step.Toll.Loss)
+			promoted = promoted + 1
+			worst = max(worst, step.Toll.Loss)
 		} else if step.State == Done {
 			moved++
 		}

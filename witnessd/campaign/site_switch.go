@@ -43,7 +43,8 @@ func chooseReplica(p Pair, now pair.Instant, eligible func(pair.Replica) bool) (
 // chooseMirror returns the mirror that the pair should have once the target is its primary.
 func chooseMirror(p Pair, target pair.HostID, now pair.Instant) pair.HostID {
 	r := p.Record
-	mirror, site := cmp.Or(r.Partner(target), r.Primary), r.SiteOf(target)
+	mirror := cmp.Or(r.Partner(target), r.Primary)
+	site := r.SiteOf(target)
 	switch {
 	case site == "" || r.SiteOf(mirror) == site:
 		return mirror
@@ -85,7 +86,8 @@ func (c Campaign) followSwitch(step Step, r pair.Record) (Step, bool) {
 	if i < 0 {
 		return step, false
 	}
-	step.Host, step.Epoch = c.Steps[i].Host, r.Epoch
+	step.Host = c.Steps[i].Host
+	step.Epoch = r.Epoch
 	switch {
 	case step.State == Failed && c.UnderWay():
 		return step, true // a failover may follow, so the roles are added at the end
@@ -143,9 +145,12 @@ func (c Campaign) nextSiteSwitch(w Watch, s FleetView) (Watch, []Action) {
 			v.busy = v.busy || r.IsBusy() || p.Watch.Pending.Active
 			v.failed = append(v.failed, step.withRoles(*r))
 		case r.Procedure != nil && r.Procedure.Campaign == c.ID:
-			v.busy, v.occupied, w.since = true, v.occupied+1, s.Now
+			v.busy = true
+			v.occupied = v.occupied + 1
+			w.since = s.Now
 		case p.Watch.Pending.Active:
-			v.busy, v.occupied = true, v.occupied+1
+			v.busy = true
+			v.occupied = v.occupied + 1
 		case step.State == Begun && (r.Primary != step.Host || checkProtected(*p, s.Now) != nil):
 			v.occupied++
 			c.advanceSwitch(&v, *p, step, s.Now)
@@ -179,7 +184,8 @@ func (c Campaign) nextSiteSwitch(w Watch, s FleetView) (Watch, []Action) {
 
 // finishSiteSwitch ends a site switch that has nothing left to wait for.
 func (c Campaign) finishSiteSwitch(v switchRound, s FleetView) Finish {
-	left, reason := slices.Concat(v.failed, v.blocked), ReasonNotReady
+	left := slices.Concat(v.failed, v.blocked)
+	reason := ReasonNotReady
 	if len(left) == 0 {
 		return Finish{Outcome: Outcome{Done: true, Detail: c.whatWasDone()}}
 	}
@@ -216,7 +222,8 @@ func (c Campaign) advanceSwitch(v *switchRound, p Pair, step Step, now pair.Inst
 			v.timeout = max(v.timeout, readyTimeout)
 		}
 	case request == nil:
-		step.State, step.Detail = Done, ""
+		step.State = Done
+		step.Detail = ""
 		v.acts = append(v.acts, Move{step.withRoles(r)})
 	default:
 		v.acts = append(v.acts, submitWhenCurrent(p, request, now))

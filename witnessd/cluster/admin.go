@@ -29,7 +29,8 @@ func (w *Watch) HandleRequest(r Record, q Request, by, reason string, now pair.I
 	if c == nil {
 		return nil, refusal
 	}
-	if c.By = by; reason != "" {
+	c.By = by
+	if reason != "" {
 		c.Cause += ": " + reason
 	}
 	return w.propose(r, *c), nil
@@ -59,7 +60,8 @@ type Set struct {
 }
 
 func (q Set) planCommand(m *moment) (*Command, *pair.Refusal) {
-	next, changes := m.Record, []string(nil)
+	next := m.Record
+	changes := []string(nil)
 	if q.Handover != nil && *q.Handover != m.Handover {
 		if *q.Handover == HandoverAuto && m.Holder != "" { // C4
 			return nil, refuse(ReasonVoteHeld, "change the policy when both nodes are back",
@@ -91,7 +93,8 @@ func (q Force) planCommand(m *moment) (*Command, *pair.Refusal) {
 			"cluster %s has no node %q", m.Name, q.HostOff)
 	}
 	i := 1 - off
-	rep, other := m.reportOf(i), m.reportOf(off)
+	rep := m.reportOf(i)
+	other := m.reportOf(off)
 	switch reason := m.checkNode(i); {
 	case q.Epoch != m.Epoch:
 		return nil, refuse(pair.ReasonStaleEpoch, "check the cluster again", "the vote has moved: the epoch is %d, not %d",
@@ -108,7 +111,8 @@ func (q Force) planCommand(m *moment) (*Command, *pair.Refusal) {
 		return nil, nil
 	}
 	next := m.withHolder(rep.Host, rep.Incarnation, rep.Ring)
-	next.Nodes[i].ID, next.JointRing = rep.NodeID, min(m.JointRing, rep.Ring.Number-1)
+	next.Nodes[i].ID = rep.NodeID
+	next.JointRing = min(m.JointRing, rep.Ring.Number-1)
 	if rep.Permanent {
 		next.Handover = HandoverManual // as in planHolder
 	}

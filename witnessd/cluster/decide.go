@@ -48,7 +48,8 @@ func (w *Watch) Answer(r Record, host pair.HostID, incarnation string, now pair.
 	case w.nodes[i].report.Incarnation != incarnation:
 		return vote.Answer{}, pair.ReasonDuplicateHost
 	}
-	m, n := w.at(r, now), &w.nodes[i]
+	m := w.at(r, now)
+	n := &w.nodes[i]
 	a := m.buildAnswer(i)
 	_, reason := m.chooseVote(i)
 	n.notified = a
@@ -73,7 +74,7 @@ func (m *moment) buildAnswer(i int) vote.Answer {
 func (m *moment) planTimeout() *Command {
 	next := m.Record
 	next.Timeout = max(m.reportOf(0).Timeout, m.reportOf(1).Timeout)
-	if next.Timeout > m.Timeout || next.Timeout < m.Timeout && m.isWhole() && m.isCurrent(0) && m.isCurrent(1) {
+	if next.Timeout > m.Timeout || (next.Timeout < m.Timeout && m.isWhole() && m.isCurrent(0) && m.isCurrent(1)) {
 		return &Command{Next: next}
 	}
 	return nil

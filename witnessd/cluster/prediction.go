@@ -10,7 +10,8 @@ import (
 // Predict returns what a loss would do to the cluster's quorum. To is the node that would be quorate alone.
 func (w *Watch) Predict(r Record, now pair.Instant, lost pair.Lost) pair.Prediction {
 	m := w.at(r, now)
-	first, second := lost.Hosts[m.hostOf(0)], lost.Hosts[m.hostOf(1)]
+	first := lost.Hosts[m.hostOf(0)]
+	second := lost.Hosts[m.hostOf(1)]
 	winner, _ := m.chooseWinner()
 	switch {
 	case first && second:
@@ -21,9 +22,9 @@ func (w *Watch) Predict(r Record, now pair.Instant, lost pair.Lost) pair.Predict
 		return m.predictAlone(1, lost)
 	case second:
 		return m.predictAlone(0, lost)
-	case winner < 0 && (m.isJoined(0) && m.isFresh(0) || m.isJoined(1) && m.isFresh(1)):
+	case winner < 0 && ((m.isJoined(0) && m.isFresh(0)) || (m.isJoined(1) && m.isFresh(1))):
 		return pair.Prediction{Fate: pair.FateServes}
-	case winner >= 0 && (m.countsVote(winner) || m.Verified && !m.inGrace(1-winner)):
+	case winner >= 0 && (m.countsVote(winner) || (m.Verified && !m.inGrace(1-winner))):
 		return m.predictAlone(winner, lost)
 	case !m.isFresh(0) || !m.isFresh(1):
 		return predictUnknown(pair.ReasonHostSilent, "a node that may have quorum is not reporting")

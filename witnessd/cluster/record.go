@@ -1,6 +1,6 @@
-// Package cluster decides which node of a two-node corosync cluster gets the witness's vote; internal/corosync/vote is the
-// hosts' half. Like package pair it is pure: [Record.Apply] executes a committed [Command] on every node, and only the
-// leader has a [Watch], which stores reports, answers them and proposes commands.
+// Package cluster decides which node of a two-node corosync cluster gets the witness's vote; internal/corosync/vote is
+// the hosts' half. Like package pair it is pure: [Record.Apply] executes a committed [Command] on every node, and only
+// the leader has a [Watch], which stores reports, answers them and proposes commands.
 //
 // # Guarantee
 //
@@ -131,7 +131,8 @@ func (r Record) Restored(generation uint64) Record {
 	if r.Verified {
 		r = r.withHolder("", "", vote.Ring{})
 	}
-	r.Verified, r.Revision = false, pair.NewRevision(generation)
+	r.Verified = false
+	r.Revision = pair.NewRevision(generation)
 	return r
 }
 
@@ -147,7 +148,11 @@ func (r Record) withHolder(host pair.HostID, incarnation string, ring vote.Ring)
 	if !r.Verified || host != r.Holder || incarnation != r.Incarnation {
 		r.Epoch++
 	}
-	r.Verified, r.Holder, r.Incarnation, r.Ring, r.Stranded = true, host, incarnation, ring, false
+	r.Verified = true
+	r.Holder = host
+	r.Incarnation = incarnation
+	r.Ring = ring
+	r.Stranded = false
 	return r
 }
 

@@ -7,7 +7,8 @@ import (
 
 // checkNode returns why a node cannot have the vote, whatever its partner does.
 func (m *moment) checkNode(i int) pair.Reason {
-	rep, id := m.reportOf(i), m.Nodes[i].ID
+	rep := m.reportOf(i)
+	id := m.Nodes[i].ID
 	switch {
 	case !m.isReporting(i):
 		return pair.ReasonHostSilent
@@ -48,7 +49,8 @@ func (m *moment) chooseWinner() (winner int, why string) {
 		}
 		return 0
 	}
-	a, b := m.reportOf(0), m.reportOf(1)
+	a := m.reportOf(0)
+	b := m.reportOf(1)
 	switch first, second := m.isCandidate(0), m.isCandidate(1); {
 	case !first && !second:
 		return -1, ""

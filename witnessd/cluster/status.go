@@ -74,7 +74,7 @@ func (m *moment) summarizeState() State {
 		return StateForming
 	case winner >= 0 && m.countsVote(winner):
 		return StateOneNode
-	case winner >= 0 && (!m.isFresh(winner) || m.isHolder(1-winner) && m.inGrace(1-winner)):
+	case winner >= 0 && (!m.isFresh(winner) || (m.isHolder(1-winner) && m.inGrace(1-winner))):
 		return StateUnknown
 	case winner >= 0 && m.Verified:
 		return StateDeciding
@@ -94,7 +94,9 @@ func (m *moment) explainVote(i int) *pair.Refusal {
 }
 
 func (m *moment) explainReason(i int, reason pair.Reason) *pair.Refusal {
-	host, partner, rep := m.hostOf(i), m.hostOf(1-i), m.reportOf(i)
+	host := m.hostOf(i)
+	partner := m.hostOf(1 - i)
+	rep := m.reportOf(i)
 	force := fmt.Sprintf("let the nodes rejoin; if %s is off, run: witnessctl cluster force %s --host-off %[1]s",
 		partner, m.Name)
 	switch {

@@ -92,14 +92,18 @@ func (w *Watch) IsReporting(r Record, i int, now pair.Instant) bool {
 func (w *Watch) Pending() bool { return w.pending }
 
 // Settle records that the pending command was applied, or certainly never will be.
-func (w *Watch) Settle() { w.pending, w.moving = false, false }
+func (w *Watch) Settle() {
+	w.pending = false
+	w.moving = false
+}
 
 func (w *Watch) propose(r Record, c Command) *Command {
 	c.Term = w.term
 	if !r.Verified { // the record may have had a shorter timeout than the leases
 		w.inheritLeases(c.Next.Timeout)
 	}
-	w.pending, w.moving = true, c.Next.Epoch != r.Epoch || c.Next.Removed || c.Next.Timeout < r.Timeout
+	w.pending = true
+	w.moving = c.Next.Epoch != r.Epoch || c.Next.Removed || c.Next.Timeout < r.Timeout
 	return &c
 }
 
@@ -140,13 +144,15 @@ func (m *moment) isCurrent(i int) bool {
 
 // isJoined reports whether a node is in a ring with its partner.
 func (m *moment) isJoined(i int) bool {
-	rep, partner := m.reportOf(i), m.Nodes[1-i].ID
+	rep := m.reportOf(i)
+	partner := m.Nodes[1-i].ID
 	return m.isUp(i) && len(rep.Members) > 1 && (partner == 0 || slices.Contains(rep.Members, partner))
 }
 
 // agreeOnRing reports whether both nodes are in the same ring, whichever node ids were recorded.
 func (m *moment) agreeOnRing() bool {
-	a, b := m.reportOf(0), m.reportOf(1)
+	a := m.reportOf(0)
+	b := m.reportOf(1)
 	return m.isUp(0) && m.isUp(1) && a.ClusterName == b.ClusterName && a.Ring == b.Ring && a.NodeID != b.NodeID &&
 		slices.Contains(a.Members, b.NodeID) && slices.Contains(b.Members, a.NodeID)
 }

@@ -96,7 +96,8 @@ func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 	v := t.observeFleetUnattended()
 	s := campaign.FleetView{Now: v.Now, Wall: v.Wall, Programs: map[pair.HostID]campaign.Program{}}
 	s.Pairs = make([]campaign.Pair, 0, len(c.Steps))
-	seen, clusters := map[pair.ID]bool{}, map[*clusterState]bool{}
+	seen := map[pair.ID]bool{}
+	clusters := map[*clusterState]bool{}
 	add := func(ps *pairState) {
 		if ps != nil && !seen[ps.record.ID] {
 			seen[ps.record.ID] = true
@@ -157,7 +158,7 @@ func (t *Term) listNewcomers(c campaign.Campaign) (hosts []pair.HostID) {
 func (t *Term) observeClusters(
 	v admission.View, c campaign.Campaign, ofHosts map[*clusterState]bool,
 ) (all []campaign.Cluster) {
-	mayBeThere := func(h ClusterHost) bool { return c.DrainsPlace(h.Place) || !h.Reported && c.Selectors() != nil }
+	mayBeThere := func(h ClusterHost) bool { return c.DrainsPlace(h.Place) || (!h.Reported && c.Selectors() != nil) }
 	for _, cs := range t.clusters.byID {
 		if ofHosts[cs] || slices.ContainsFunc(cs.hosts[:], mayBeThere) {
 			all = append(all, t.snapshotCluster(cs).observe(v))

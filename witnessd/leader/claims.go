@@ -57,7 +57,8 @@ func (t *Term) claimInstance(ps *pairState, m pair.Member) *pair.Refusal {
 	}
 	// While another change is pending, the request will be refused, and must not replace the claim of that change.
 	if p := (instanceKey{m.Host, m.Instance}); t.claims[p] == "" && !ps.watch.Pending.Active {
-		t.claims[p], ps.claimed = ps.record.Name, p
+		t.claims[p] = ps.record.Name
+		ps.claimed = p
 	}
 	return nil
 }

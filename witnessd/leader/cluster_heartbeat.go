@@ -44,7 +44,8 @@ func reportForCluster(b *receivedHeartbeat) cluster.Report {
 		Host: agent.Host, Incarnation: agent.Incarnation, Start: agent.Start, Sequence: b.Sequence, Receipt: b.receipt,
 	}
 	if b.Cluster != nil {
-		report.Report, report.Unused = b.Cluster.Report, b.Cluster.Unused
+		report.Report = b.Cluster.Report
+		report.Unused = b.Cluster.Unused
 	}
 	return report
 }
@@ -58,7 +59,8 @@ func (cs *clusterState) admitsHeartbeat(b *receivedHeartbeat) bool {
 // applyClusterReport passes a heartbeat's cluster report to the watch. It returns whether the answer is urgent, which
 // it is unless it only renews a Yes.
 func (t *Term) applyClusterReport(cs *clusterState, b *receivedHeartbeat) (urgent bool) {
-	agent, report := b.session.agent, b.Cluster
+	agent := b.session.agent
+	report := b.Cluster
 	host := &cs.hosts[cs.record.Index(agent.Host)]
 	if report.Invalid != "" {
 		if cs.admitsHeartbeat(b) {

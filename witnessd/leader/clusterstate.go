@@ -47,7 +47,8 @@ func (t *Term) addCluster(r cluster.Record) *clusterState {
 		record: r, watch: cluster.NewWatch(r, t.number, t.now), deadline: pair.Never,
 		changeQuota: rate.NewLimiter(rate.Every(minChangeInterval), changeBurst),
 	}
-	t.clusters.byID[r.ID], t.clusters.byName[r.Name] = cs, cs
+	t.clusters.byID[r.ID] = cs
+	t.clusters.byName[r.Name] = cs
 	return cs
 }
 
@@ -87,7 +88,10 @@ func (t *Term) applyClusterChange(r cluster.Record) {
 	case cs == nil:
 		cs = t.addCluster(r)
 	}
-	cs.record, cs.outcomeUnknown, cs.drops, cs.retryAt = r, false, 0, 0
+	cs.record = r
+	cs.outcomeUnknown = false
+	cs.drops = 0
+	cs.retryAt = 0
 	cs.watch.Settle()
 	cs.waiter.sendResult(adminResult{clusters: []ClusterSnapshot{t.snapshotCluster(cs)}})
 	cs.waiter = nil
@@ -137,7 +141,8 @@ func (t *Term) decideCluster(cs *clusterState, reporter pair.HostID) (news bool)
 func (t *Term) proposeClusterCommand(cs *clusterState, c cluster.Command, waiter *adminCall) {
 	c.At = t.Wall()
 	cs.proposal++
-	cs.waiter, cs.deadline = waiter, pair.Never
+	cs.waiter = waiter
+	cs.deadline = pair.Never
 	t.submitEntry(proposalOutcome{cluster: cs, proposal: cs.proposal}, ledger.EncodeClusterCommand(c))
 }
 
@@ -180,7 +185,8 @@ func (t *Term) dropClusterProposal(cs *clusterState, why error) {
 }
 
 func (t *Term) setClusterDeadline(cs *clusterState, at pair.Instant) {
-	cs.deadline, t.clusters.nextCheck = at, min(t.clusters.nextCheck, at)
+	cs.deadline = at
+	t.clusters.nextCheck = min(t.clusters.nextCheck, at)
 }
 
 // tickClusters handles the clusters whose deadlines have passed.

@@ -86,7 +86,8 @@ func (t *Term) answerConfirmed() bool {
 		return true
 	}
 	// Marks are taken concurrently, so the queue is only roughly sorted.
-	t.oldestMark, t.answerAwaitsChange = math.MaxUint64, false
+	t.oldestMark = math.MaxUint64
+	t.answerAwaitsChange = false
 	var ready []*pendingRequest
 	t.waiting = slices.DeleteFunc(t.waiting, func(q *pendingRequest) bool {
 		switch {
@@ -120,7 +121,8 @@ func (t *Term) answerConfirmed() bool {
 
 // sendAnswer sends an agent the records of its pairs, and the leases and the vote that can be granted now.
 func (t *Term) sendAnswer(q *pendingRequest) {
-	h, host := q.session.host, q.session.agent.Host
+	h := q.session.host
+	host := q.session.agent.Host
 	incarnation := q.session.agent.Incarnation
 	active := h.agent.ID == q.session.agent.ID && h.agent.Start == q.session.agent.Start
 	if !active && (incarnation == "" || incarnation == h.agent.Incarnation) {

@@ -90,16 +90,19 @@ func (t *Term) fillInstances(spec *pair.Create, existing *pairState) *pair.Refus
 func checkSameSpec(r pair.Record, spec pair.Create) *pair.Refusal {
 	for _, m := range spec.Members {
 		if known, ok := r.Host(m.Host); !ok || known.Instance != m.Instance {
-			a, b := r.Members[0], r.Members[1]
+			a := r.Members[0]
+			b := r.Members[1]
 			return &pair.Refusal{Reason: pair.ReasonNameTaken, Do: "choose another name, or remove that pair first",
 				Detail: fmt.Sprintf("pair %s already exists, with instance %s on %s and %s on %s",
 					r.Name, a.Instance, a.Host, b.Instance, b.Host)}
 		}
 	}
 	// These can be set only after the creation, or were not specified.
-	spec.Policy.Strict, spec.Policy.SiteLimit = r.Policy.Strict, r.Policy.SiteLimit
+	spec.Policy.Strict = r.Policy.Strict
+	spec.Policy.SiteLimit = r.Policy.SiteLimit
 	spec.Policy.SpareAfter = cmp.Or(spec.Policy.SpareAfter, r.Policy.SpareAfter)
-	spec.Policy.Preference, spec.Policy.Sites = r.Policy.Preference, r.Policy.Sites
+	spec.Policy.Preference = r.Policy.Preference
+	spec.Policy.Sites = r.Policy.Sites
 	spec.Policy.DisposableTables = cmp.Or(spec.Policy.DisposableTables, r.Policy.DisposableTables)
 	health := &spec.Policy.Health
 	health.LeaveSick = health.LeaveSick || r.Policy.Health.LeaveSick

@@ -12,7 +12,9 @@ import (
 // fenceDenialReason returns why a caller with these labels may not run the fencing command, or "" if it may. The
 // command cuts the host off from the clients of all its pairs, and from its cluster.
 func (t *Term) fenceDenialReason(host pair.HostID, limits []string) string {
-	h, access, foreign := t.ensureHost(host), admission.NewAccess(limits, t.Ledger.HasLabels), ""
+	h := t.ensureHost(host)
+	access := admission.NewAccess(limits, t.Ledger.HasLabels)
+	foreign := ""
 	switch {
 	case slices.ContainsFunc(h.pairs, func(ps *pairState) bool { return !access.Covers(ps.record.ID) }):
 		foreign = "pair"
@@ -27,7 +29,8 @@ func (t *Term) fenceDenialReason(host pair.HostID, limits []string) string {
 
 // startFence runs the fencing command in a goroutine and reports its result to the loop.
 func (t *Term) startFence(ps *pairState, f pair.RunFence) {
-	id, procedure := ps.record.ID, ps.record.Procedure
+	id := ps.record.ID
+	procedure := ps.record.Procedure
 	done := pair.FenceDone{Procedure: f.Procedure}
 	switch {
 	case t.Fence == nil || procedure == nil:
@@ -42,7 +45,8 @@ func (t *Term) startFence(ps *pairState, f pair.RunFence) {
 	t.Logger.Warn("fencing command started", "pair", ps.record.Name, "host", string(f.Host), "procedure", f.Procedure)
 	t.work.Go(func() {
 		err := t.Fence(t.ctx, f.Host, *procedure)
-		if done.OK = err == nil; !done.OK {
+		done.OK = err == nil
+		if !done.OK {
 			done.Detail = err.Error()
 		}
 		t.reportFenceDone(id, done)

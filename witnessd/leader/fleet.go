@@ -92,7 +92,8 @@ func (t *Term) loadPauseTimes() {
 	if !slices.ContainsFunc(t.Ledger.Campaigns(), campaign.Campaign.UnderWay) {
 		return
 	}
-	events, changed := t.Ledger.Events(ledger.EventFilter{}), map[pair.ID]int64{}
+	events := t.Ledger.Events(ledger.EventFilter{})
+	changed := map[pair.ID]int64{}
 	if len(events) == 0 {
 		return
 	}
@@ -112,7 +113,8 @@ func (t *Term) loadPauseTimes() {
 // submitRequest passes an admitted request to its pair. A drill reserves the pair's sites until it is recorded.
 func (t *Term) submitRequest(ps *pairState, call pair.AdminCall) {
 	before := ps.proposal
-	if t.stepPair(ps, call); ps.proposal != before {
+	t.stepPair(ps, call)
+	if ps.proposal != before {
 		_, ps.startsDrill = call.Wish.(pair.DrillRequest)
 	}
 }

@@ -55,7 +55,9 @@ func (s *session) Heartbeat(hb Heartbeat) bool {
 func (s *session) storeLatest(b receivedHeartbeat) (wasQueued bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	wasQueued, s.queued, s.latest = s.queued, true, b
+	wasQueued = s.queued
+	s.queued = true
+	s.latest = b
 	return wasQueued
 }
 
@@ -64,7 +66,8 @@ func (s *session) takeLatest() receivedHeartbeat {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := s.latest
-	s.queued, s.latest = false, receivedHeartbeat{}
+	s.queued = false
+	s.latest = receivedHeartbeat{}
 	return b
 }
 
@@ -133,7 +136,9 @@ func (t *Term) dequeueHeartbeat(s *session) {
 	case t.isRival(h, &b):
 		t.handleHeartbeat(h, &b)
 	case t.activateAgent(h, &b):
-		h.lastHeartbeat, h.interval, h.lastReports = b.receipt, b.ReportInterval, b.Reports
+		h.lastHeartbeat = b.receipt
+		h.interval = b.ReportInterval
+		h.lastReports = b.Reports
 		if len(b.Reports) > 0 {
 			h.program = b.Reports[0].Program
 		}
@@ -174,7 +179,8 @@ func (t *Term) handleHeartbeat(h *host, b *receivedHeartbeat) {
 		t.applyReport(ps, report, r, b.receipt)
 		ps.recordSettingsCheck(report.Host, r.SettingsCheck)
 		if report.Request == pair.RequestExpose && ps.proposal != before {
-			q.changing, q.proposal = ps, ps.proposal
+			q.changing = ps
+			q.proposal = ps.proposal
 		}
 		if ps.watch.Pending.MovesEpoch && report.Host == ps.record.Mirror {
 			moving = ps
@@ -189,7 +195,8 @@ func (t *Term) handleHeartbeat(h *host, b *receivedHeartbeat) {
 		q.urgent = t.applyClusterReport(h.cluster, b) || q.urgent
 	}
 	if moving != nil && len(q.leaseRequests) == 0 && q.cluster == nil { // other leases must not wait for it
-		q.changing, q.proposal = moving, moving.proposal
+		q.changing = moving
+		q.proposal = moving.proposal
 	}
 	t.awaitConfirmation(&q)
 }
@@ -232,9 +239,13 @@ func reportForPair(b *receivedHeartbeat, i int, id pair.ID) pair.Report {
 			FenceNote: report.FenceNote, Watchdog: report.Watchdog, Member: report.Member, Engine: report.Engine,
 			Shown: report.Shown}
 	}
-	report.Host, report.Start = b.session.agent.Host, b.session.agent.Start
-	report.Incarnation, report.Address = b.session.agent.Incarnation, b.session.agent.Address
+	report.Host = b.session.agent.Host
+	report.Start = b.session.agent.Start
+	report.Incarnation = b.session.agent.Incarnation
+	report.Address = b.session.agent.Address
 	report.Member.Host = b.session.agent.Host
-	report.Sequence, report.TermHeard, report.Interval = b.Sequence, b.TermHeard, b.ReportInterval
+	report.Sequence = b.Sequence
+	report.TermHeard = b.TermHeard
+	report.Interval = b.ReportInterval
 	return report
 }

@@ -46,7 +46,8 @@ func (t *Term) logMarks() {
 	}
 	due := l.urgent
 	if t.now >= l.nextAll {
-		due, l.nextAll = t.pairs, t.now.Add(timing.MarkInterval(len(t.pairs)))
+		due = t.pairs
+		l.nextAll = t.now.Add(timing.MarkInterval(len(t.pairs)))
 	}
 	var batch []ledger.PairMarks
 	for id, ps := range due {

@@ -107,7 +107,8 @@ func (t *Term) indexHosts(ps *pairState) {
 func (t *Term) unindexHosts(ps *pairState, r pair.Record) {
 	for _, m := range r.Hosts() {
 		if h := t.hosts[m.Host]; h != nil && len(h.pairs) > 0 {
-			if h.pairs = withoutPair(h.pairs, ps); len(h.pairs) == 0 {
+			h.pairs = withoutPair(h.pairs, ps)
+			if len(h.pairs) == 0 {
 				t.pairedHosts--
 			}
 		}
@@ -144,7 +145,10 @@ func (t *Term) applyChange(c *ledger.Change) {
 			t.releaseClaims(ps)
 		}
 	}
-	ps.record, ps.drops, ps.dropAt, ps.unknownSince = new(c.After), 0, 0, 0
+	ps.record = new(c.After)
+	ps.drops = 0
+	ps.dropAt = 0
+	ps.unknownSince = 0
 	if c.Before.Mode == pair.ModeAutomatic {
 		ps.pausedAt = c.After.Changed
 	} else if c.After.Mode == pair.ModeAutomatic {
@@ -155,9 +159,11 @@ func (t *Term) applyChange(c *ledger.Change) {
 	}
 	t.addPair(ps)
 	waiter := ps.waiter
-	ps.waiter, ps.currentCall = nil, waiter
+	ps.waiter = nil
+	ps.currentCall = waiter
 	t.stepPair(ps, pair.Applied{Before: c.Before, Body: c.Body})
-	if ps.currentCall = nil; ps.waiter != nil {
+	ps.currentCall = nil
+	if ps.waiter != nil {
 		return // the change has only made way for the waiter's own
 	}
 	t.releaseClaims(ps)

@@ -37,7 +37,7 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		if t.Ledger.Level() < 1 { // an older node would stop at this field; the text also names the host
 			b.Host = ""
 		}
-		if !t.Ledger.SupportsOutages() || b.Kind == pair.FactCommitsSaved && !t.Ledger.SupportsMarks() { // likewise
+		if !t.Ledger.SupportsOutages() || (b.Kind == pair.FactCommitsSaved && !t.Ledger.SupportsMarks()) { // likewise
 			b.Toll = nil
 		}
 		if b.Toll != nil && !t.Ledger.SupportsDiscard() {
@@ -53,12 +53,13 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		}
 		// Omit the Toll (the failover's cost) if an older node could not read it. Omit it for a drill too, unless
 		// an older node would then forget the last cost.
-		if !t.Ledger.SupportsSharedConfig() || t.Ledger.SupportsOutages() && ps.record.MeasuredByDrill() {
+		if !t.Ledger.SupportsSharedConfig() || (t.Ledger.SupportsOutages() && ps.record.MeasuredByDrill()) {
 			b.Toll = nil
 		}
 		if b.Toll != nil && !t.Ledger.SupportsExaminations() {
 			toll := *b.Toll
-			toll.Former, toll.FormerEpoch = "", 0
+			toll.Former = ""
+			toll.FormerEpoch = 0
 			b.Toll = &toll
 		}
 		if b.Toll != nil && !t.Ledger.SupportsDiscard() {
@@ -85,7 +86,8 @@ func (t *Term) submitEntry(out proposalOutcome, entry []byte) {
 		result, err := t.Log.Propose(t.ctx, entry)
 		out.err = err
 		if r, ok := result.(ledger.Result); ok {
-			out.index, out.refusal = r.Index, r.Refusal
+			out.index = r.Index
+			out.refusal = r.Refusal
 		}
 		t.Observer.Proposed(out.metricLabel())
 		select {
@@ -174,6 +176,7 @@ func nameDiscardedInCause(b pair.Promote) pair.Promote {
 // becomes unknown.
 func omitDiscarded(toll pair.Toll) *pair.Toll {
 	toll.LossMore = toll.LossMore || toll.Discarded != ""
-	toll.Discarded, toll.OnlyUnlogged = "", false
+	toll.Discarded = ""
+	toll.OnlyUnlogged = false
 	return &toll
 }

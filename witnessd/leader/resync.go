@@ -32,7 +32,8 @@ func (t *Term) resyncLedger() {
 		ps := t.newPairState(r, t.reportInterval())
 		if old != nil {
 			t.forgetPair(old)
-			ps.proposal, ps.changeQuotas = old.proposal+1, old.changeQuotas
+			ps.proposal = old.proposal + 1
+			ps.changeQuotas = old.changeQuotas
 		}
 		t.addPair(ps)
 		t.scheduleTimer(ps)

@@ -58,7 +58,9 @@ func (hb *Heartbeat) ReportAt(i int) pair.Report {
 	report := hb.Reports[i].Said
 	if hb.Pulses != nil {
 		p := hb.Pulses[i]
-		report.Promise, report.Engine.Position, report.Shown = p.Promise, p.Position, p.Shown
+		report.Promise = p.Promise
+		report.Engine.Position = p.Position
+		report.Shown = p.Shown
 	}
 	return report
 }
@@ -237,7 +239,8 @@ func (t *Term) registerSession(s *session) *pair.Refusal {
 		return bad
 	}
 	t.lastSession++
-	s.order, s.host = t.lastSession, h
+	s.order = t.lastSession
+	s.host = h
 	h.sessions = append(h.sessions, s)
 	return nil
 }
@@ -284,7 +287,8 @@ func (t *Term) activateAgent(h *host, b *receivedHeartbeat) bool {
 		t.endSessions(h, replacedRefusal(s.agent.Host), func(other *session) bool { return other == s })
 		return false
 	}
-	h.agent, h.order = s.agent, s.order
+	h.agent = s.agent
+	h.order = s.order
 	t.endSessions(h, replacedRefusal(s.agent.Host), func(other *session) bool {
 		return other.order < s.order && (other.agent.ID != s.agent.ID || other.agent.Start != s.agent.Start)
 	})

@@ -86,7 +86,8 @@ func (ps *pairState) recordSettingsCheck(host pair.HostID, result *protocol.Sett
 		if i < 0 || result == nil || result.ID != c.order.ID {
 			continue
 		}
-		c.results[host], c.waiting = *result, slices.Delete(c.waiting, i, i+1)
+		c.results[host] = *result
+		c.waiting = slices.Delete(c.waiting, i, i+1)
 		if len(c.waiting) == 0 {
 			close(c.done)
 		}

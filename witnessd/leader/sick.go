@@ -27,7 +27,7 @@ func (t *Term) leaveSickPrimaries() {
 
 // explainSickPrimary returns why a primary is not being left although its pair's policy calls for that, or nil.
 func (t *Term) explainSickPrimary(ps *pairState) *pair.Refusal {
-	changing := ps.watch.Pending.Active || ps.record.Procedure != nil && ps.record.Procedure.LeavesSick
+	changing := ps.watch.Pending.Active || (ps.record.Procedure != nil && ps.record.Procedure.LeavesSick)
 	if changing || !admission.ShouldLeave(ps.record, &ps.watch, t.now) {
 		return nil
 	}

@@ -163,9 +163,11 @@ func (t *Term) run() error {
 			wakes = next
 		}
 		// New heartbeats wait until the queue is drained, so that its lowest priority cannot starve.
-		arrivals, queued := t.arrivals, chan struct{}(nil)
+		arrivals := t.arrivals
+		queued := chan struct{}(nil)
 		if t.queue.Ready() {
-			arrivals, queued = nil, ready
+			arrivals = nil
+			queued = ready
 		}
 		select {
 		case <-t.ctx.Done():

@@ -57,7 +57,8 @@ func (l *Ledger) SupportsAudit() bool { return l.Level() >= levelAudit }
 // applyAudit adds an audit event to the history and to its pair's retained events. If the entry also carries a
 // change, that change has just been applied or refused.
 func (s *state) applyAudit(e *logv1.Entry, refusal *pair.Refusal) *Change {
-	m, asked := e.GetAudit(), toAsked(e.GetAudit().GetAsked())
+	m := e.GetAudit()
+	asked := toAsked(e.GetAudit().GetAsked())
 	switch {
 	case refusal != nil:
 		asked.Outcome = string(refusal.Reason)
@@ -73,9 +74,13 @@ func (s *state) applyAudit(e *logv1.Entry, refusal *pair.Refusal) *Change {
 	}
 	existing, known := s.pairs[f.Pair]
 	if known {
-		f.PairName, f.Revision, f.Epoch = existing.record.Name, existing.record.Revision, existing.record.Epoch
+		f.PairName = existing.record.Name
+		f.Revision = existing.record.Revision
+		f.Epoch = existing.record.Epoch
 	} else if c, ok := s.clusters[f.Pair]; ok {
-		f.PairName, f.Revision, f.Epoch = c.record.Name, c.record.Revision, c.record.Epoch
+		f.PairName = c.record.Name
+		f.Revision = c.record.Revision
+		f.Epoch = c.record.Epoch
 	}
 	event := s.history.append(s.chainEnabled(), m.GetAtMs(), f, asked)
 	s.retainClusterEvent(event)
@@ -83,7 +88,8 @@ func (s *state) applyAudit(e *logv1.Entry, refusal *pair.Refusal) *Change {
 	if known {
 		next := &entry{record: existing.record, kept: existing.kept.withEvent(event)}
 		s.putEntry(next, existing.record.Stage)
-		change.Before, change.After = existing.record, existing.record
+		change.Before = existing.record
+		change.After = existing.record
 	}
 	return change
 }

@@ -17,12 +17,16 @@ type pendingStep struct {
 }
 
 func (s *state) queueStep(id string, step campaign.Step) {
-	if s.pendingSteps = append(s.pendingSteps, pendingStep{id, step}); len(s.pendingSteps) >= maxPendingSteps {
+	s.pendingSteps = append(s.pendingSteps, pendingStep{id, step})
+	if len(s.pendingSteps) >= maxPendingSteps {
 		s.flushSteps()
 	}
 }
 
-func (s *state) flushSteps() { s.campaigns, s.pendingSteps = s.currentCampaigns(), nil }
+func (s *state) flushSteps() {
+	s.campaigns = s.currentCampaigns()
+	s.pendingSteps = nil
+}
 
 // currentCampaigns returns the campaigns with their pending steps, and leaves the state unchanged.
 func (s *state) currentCampaigns() []campaign.Campaign {

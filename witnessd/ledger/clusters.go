@@ -105,7 +105,10 @@ func (s *state) changeCluster(r cluster.Record, at int64, f pair.Fact) ([]pair.F
 	if f.Kind == "" {
 		return nil, &Change{Cluster: &r}
 	}
-	f.Pair, f.PairName, f.Revision, f.Epoch = r.ID, r.Name, r.Revision, r.Epoch
+	f.Pair = r.ID
+	f.PairName = r.Name
+	f.Revision = r.Revision
+	f.Epoch = r.Epoch
 	event := s.history.append(s.chainEnabled(), at, f, AuditDetails{})
 	s.retainClusterEvent(event)
 	return []pair.Fact{f}, &Change{Cluster: &r, Events: []Event{*event}}
@@ -138,7 +141,8 @@ func (s *state) retainClusterEvent(event *Event) {
 	if !ok {
 		return
 	}
-	if e.kept = e.kept.withEvent(event); e.record.Removed {
+	e.kept = e.kept.withEvent(event)
+	if e.record.Removed {
 		e.kept = e.kept.forTombstone()
 	}
 	s.clusters[event.Fact.Pair] = e
@@ -157,7 +161,8 @@ func (s *state) restoreClusters(at int64) (facts []pair.Fact, changes []*Change)
 		more, change := s.changeCluster(next, at, pair.Fact{
 			Kind: pair.FactRestored, Cause: "the witness was restored, and waits for both nodes to report where the vote is",
 		})
-		facts, changes = append(facts, more...), append(changes, change)
+		facts = append(facts, more...)
+		changes = append(changes, change)
 	}
 	return facts, changes
 }

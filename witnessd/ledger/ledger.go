@@ -146,8 +146,8 @@ func (l *Ledger) Events(f EventFilter) []Event {
 	chosen = chosen[sort.Search(len(chosen), func(i int) bool { return chosen[i].Sequence > f.After }):]
 	if f.Among != nil || f.Lasting {
 		chosen = slices.DeleteFunc(slices.Clone(chosen), func(e *Event) bool {
-			return f.Among != nil && !f.Among[e.Fact.Pair] || f.Lasting && !isLongTerm(e.Fact) ||
-				f.Incidents && !endsIncident(e)
+			return (f.Among != nil && !f.Among[e.Fact.Pair]) || (f.Lasting && !isLongTerm(e.Fact)) ||
+				(f.Incidents && !endsIncident(e))
 		})
 	}
 	if f.Limit > 0 && len(chosen) > f.Limit {
@@ -167,7 +167,9 @@ func (l *Ledger) Events(f EventFilter) []Event {
 // allEvents returns every retained event. There are gaps before the last 10,000.
 func (l *Ledger) allEvents() []*Event {
 	l.mu.RLock()
-	h, pairs, clusters := l.state.history, maps.Clone(l.state.pairs), maps.Clone(l.state.clusters)
+	h := l.state.history
+	pairs := maps.Clone(l.state.pairs)
+	clusters := maps.Clone(l.state.clusters)
 	l.mu.RUnlock()
 	return h.allEvents(pairs, clusters)
 }

@@ -21,7 +21,9 @@ func UnconfirmedEpochChanges(entries [][]byte) (map[int]bool, error) {
 		position int
 		revision pair.Revision
 	}
-	last, changes, committed := map[pair.ID]command{}, map[int]bool{}, -1
+	last := map[pair.ID]command{}
+	changes := map[int]bool{}
+	committed := -1
 	for position, data := range entries {
 		e, err := decodeEntry(data)
 		if err != nil {

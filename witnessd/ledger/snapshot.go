@@ -102,11 +102,14 @@ func (s *state) loadPart(part *logv1.SnapshotPart, first bool) error {
 	if header, ok := part.GetPart().(*logv1.SnapshotPart_Header); ok != first {
 		return errors.New("a snapshot has one header, at its beginning")
 	} else if ok {
-		s.applied, s.generation = header.Header.GetAppliedIndex(), header.Header.GetGeneration()
-		s.history.sequence, s.history.at = header.Header.GetLastSequence(), header.Header.GetLastAtMs()
+		s.applied = header.Header.GetAppliedIndex()
+		s.generation = header.Header.GetGeneration()
+		s.history.sequence = header.Header.GetLastSequence()
+		s.history.at = header.Header.GetLastAtMs()
 		s.level = header.Header.GetLevel()
 		var err error
-		if s.history.head, err = toHash(header.Header.GetHead()); err != nil {
+		s.history.head, err = toHash(header.Header.GetHead())
+		if err != nil {
 			return err
 		}
 		if s.level > Level {

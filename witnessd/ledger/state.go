@@ -97,7 +97,8 @@ func (s *state) applyEntry(index, term uint64, e *logv1.Entry) (Result, []*Chang
 	s.applied = index
 	result.Index = index
 	for _, c := range changes {
-		c.Index, c.Term = index, term
+		c.Index = index
+		c.Term = term
 	}
 	return result, changes
 }
@@ -235,7 +236,8 @@ func (s *state) findTarget(c pair.Command) (entry, *pair.Refusal) {
 // putEntry stores a pair's entry. was is the pair's previous stage, or zero if it is new.
 func (s *state) putEntry(e *entry, was pair.Stage) {
 	if s.shared {
-		s.pairs, s.shared = maps.Clone(s.pairs), false
+		s.pairs = maps.Clone(s.pairs)
+		s.shared = false
 	}
 	wasLive := was != 0 && was != pair.StageRemoved
 	if isLive := e.record.Stage != pair.StageRemoved; isLive != wasLive {

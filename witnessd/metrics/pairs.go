@@ -49,7 +49,9 @@ func (f *family) add(value float64, labels []*dto.LabelPair) {
 		gauge  dto.Gauge
 		value  float64
 	}{value: value}
-	series.metric.Label, series.metric.Gauge, series.gauge.Value = labels, &series.gauge, &series.value
+	series.metric.Label = labels
+	series.metric.Gauge = &series.gauge
+	series.gauge.Value = &series.value
 	f.Metric = append(f.Metric, &series.metric)
 }
 
@@ -230,7 +232,8 @@ func (m *pairMetrics) addHost(name *dto.LabelPair, p *witnessv1.Pair, h *witness
 
 // addMachine adds what does not depend on a host's role. The labels are host and pair.
 func (m *pairMetrics) addMachine(labels []*dto.LabelPair, h *witnessv1.HostState) {
-	host, name := labels[0], labels[1]
+	host := labels[0]
+	name := labels[1]
 	if d := h.GetDuplicate(); d != nil {
 		m.duplicate.add(1, []*dto.LabelPair{
 			newLabel("address", d.GetIncumbentAddress()), newLabel("copy_address", d.GetAddress()), host, name,

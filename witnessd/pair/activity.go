@@ -29,8 +29,11 @@ type Activity struct {
 func (r *Record) Activities() (list []Activity) {
 	for _, op := range r.runningOperations() {
 		a := op.describeActivity(*r)
-		a.Name, a.Exception, a.StopsPrimary = op.name, op.exception, op.stopsPrimary
-		a.Cancelable, a.Background = op.yields&needCancel != 0, op.occupies&(scopeRoles|scopeMirror) == 0
+		a.Name = op.name
+		a.Exception = op.exception
+		a.StopsPrimary = op.stopsPrimary
+		a.Cancelable = op.yields&needCancel != 0
+		a.Background = op.occupies&(scopeRoles|scopeMirror) == 0
 		if op.promotesTarget {
 			a.FuturePrimary = r.Procedure.Target
 		}
@@ -107,9 +110,11 @@ func describeDrill(r Record) Activity {
 	case DrillReturn:
 		a.WaitsFor = fmt.Sprintf("%s rejoins", d.Home)
 	case DrillHome:
-		a.WaitsFor, a.FuturePrimary = fmt.Sprintf("%s takes over", d.Home), d.Home
+		a.WaitsFor = fmt.Sprintf("%s takes over", d.Home)
+		a.FuturePrimary = d.Home
 	case DrillCount:
-		a.WaitsFor, a.FuturePrimary = fmt.Sprintf("the writer on %s verifies its rows", d.Writer), ""
+		a.WaitsFor = fmt.Sprintf("the writer on %s verifies its rows", d.Writer)
+		a.FuturePrimary = ""
 	}
 	return a
 }

@@ -45,7 +45,8 @@ func (a *adviser) advisePair() {
 	case a.service == ServiceSplit:
 		a.add(protocol.AdviceFix, protocol.AdviseIsolateWriter, a.secondWriter)
 	case overrideOf(*r, a.w) != nil:
-		a.add(protocol.AdviceWait, protocol.AdviseAwaitBreakGlass, "").Lossless = false // one side may have to give up its commits
+		// One side may have to give up its commits.
+		a.add(protocol.AdviceWait, protocol.AdviseAwaitBreakGlass, "").Lossless = false
 	case awaitsAdoption(*r, *a.w):
 		a.adviseAdoption()
 	case r.Stage != StageReady:
@@ -83,7 +84,8 @@ func (a *adviser) advisePair() {
 
 // add appends a step that is no request, and so cannot make the witness give up a commit.
 func (a *adviser) add(kind protocol.AdviceKind, code protocol.AdviceCode, h HostID) *Advice {
-	a.steps = append(a.steps, Advice{AdviceStep: protocol.AdviceStep{Kind: kind, Code: code, Host: string(h), Lossless: true}})
+	a.steps = append(a.steps, Advice{AdviceStep: protocol.AdviceStep{Kind: kind, Code: code, Host: string(h),
+		Lossless: true}})
 	return &a.steps[len(a.steps)-1]
 }
 
@@ -215,7 +217,8 @@ func (a *adviser) awaitsProcedure() bool {
 func (a *adviser) adviseProcedure() {
 	if p := a.r.Procedure; p.Step == StepConfirm {
 		// The primary has been stopped since before the conversion, so either version has every commit.
-		a.addRequest(protocol.AdviceStep{Code: protocol.AdviseContinueUpgrade, Lossless: true}, DecideUpgradeRequest{Procedure: p.ID})
+		a.addRequest(protocol.AdviceStep{Code: protocol.AdviseContinueUpgrade, Lossless: true},
+			DecideUpgradeRequest{Procedure: p.ID})
 		a.addRequest(protocol.AdviceStep{Code: protocol.AdviseRollBackUpgrade, Lossless: true},
 			DecideUpgradeRequest{Procedure: p.ID, Rollback: true})
 	}
@@ -228,7 +231,8 @@ func (a *adviser) adviseProcedure() {
 }
 
 func (a *adviser) adviseResume() {
-	a.addRequest(protocol.AdviceStep{Code: protocol.AdviseResume, Lossless: true}, CommandRequest{Body: SetMode{Mode: ModeAutomatic}})
+	a.addRequest(protocol.AdviceStep{Code: protocol.AdviseResume, Lossless: true},
+		CommandRequest{Body: SetMode{Mode: ModeAutomatic}})
 }
 
 // adviseWaitingCommits lists the ways to end the wait of a strict pair's commits.
@@ -242,7 +246,8 @@ func (a *adviser) adviseWaitingCommits() {
 	a.adviseExchange()
 	relaxed := a.r.Policy
 	relaxed.Strict = false
-	a.addRequest(protocol.AdviceStep{Code: protocol.AdviseEndStrict, Lossless: true}, CommandRequest{Body: SetPolicy{Policy: relaxed}})
+	a.addRequest(protocol.AdviceStep{Code: protocol.AdviseEndStrict, Lossless: true},
+		CommandRequest{Body: SetPolicy{Policy: relaxed}})
 }
 
 // adviseMirror adds what makes the mirror a synchronous standby again, unless it is one.
@@ -290,7 +295,8 @@ func (a *adviser) adviseExchange() {
 		}
 	}
 	for _, h := range slices.Concat(near, far) {
-		if a.addRequest(protocol.AdviceStep{Code: protocol.AdviseReplaceMirror, Host: string(h), Lossless: true}, ExchangeRequest{Host: h}) {
+		if a.addRequest(protocol.AdviceStep{Code: protocol.AdviseReplaceMirror, Host: string(h), Lossless: true},
+			ExchangeRequest{Host: h}) {
 			return
 		}
 	}

@@ -63,7 +63,8 @@ func (a *adviser) findHostReachingPrimary() HostID {
 
 // adviseStoppedPrimary is for a primary that reports, but accepts no writes.
 func (a *adviser) adviseStoppedPrimary() {
-	r, failsOver := a.r, a.failsOver()
+	r := a.r
+	failsOver := a.failsOver()
 	primary := a.host(r.Primary).Current()
 	refusesStart := primary.Engine.Stopped && primary.Engine.NotPromotable != ""
 	if refusesStart && !failsOver && a.adviseRefusedStart() {
@@ -90,7 +91,8 @@ func (a *adviser) adviseStoppedPrimary() {
 // which would open it on less data than another host has. It reports whether it has added a step.
 func (a *adviser) adviseRefusedStart() bool {
 	r := a.r
-	best, mirrorHasMore := a.findBestStandby(), a.reportsMoreThanPrimary(r.Mirror)
+	best := a.findBestStandby()
+	mirrorHasMore := a.reportsMoreThanPrimary(r.Mirror)
 	mirrorUnfit := a.isOlder(r.Mirror) || a.host(r.Mirror).Current().Engine.NotPromotable != ""
 	switch {
 	case best != "" && r.Right == RightSole:
@@ -125,8 +127,10 @@ func (a *adviser) reportsMoreThanPrimary(h HostID) bool {
 	if a.rankCopies().Find(a.r.Primary).Behind == h {
 		return true
 	}
-	primary, standby := a.host(a.r.Primary).Current().Engine, a.host(h).Current().Engine
-	own, its := primary.holding(), standby.holding()
+	primary := a.host(a.r.Primary).Current().Engine
+	standby := a.host(h).Current().Engine
+	own := primary.holding()
+	its := standby.holding()
 	if !own.History.End().IsZero() && !its.History.End().IsZero() {
 		return !own.History.Contains(its.History.End())
 	}
@@ -138,7 +142,8 @@ func (a *adviser) reportsMoreThanPrimary(h HostID) bool {
 
 // mayHaveMoreThanPrimary reports whether the ranking leaves room for commits that a standby has and the primary lacks.
 func (a *adviser) mayHaveMoreThanPrimary(h HostID) bool {
-	primary, standby := a.rankCopies().Find(a.r.Primary), a.rankCopies().Find(h)
+	primary := a.rankCopies().Find(a.r.Primary)
+	standby := a.rankCopies().Find(h)
 	primaryMayLack := primary.Behind != "" || primary.Diverged != "" || primary.Uncertain != ""
 	return standby.Reachable && standby.Behind == "" && (primaryMayLack || !standby.Exact)
 }
@@ -147,7 +152,7 @@ func (a *adviser) mayHaveMoreThanPrimary(h HostID) bool {
 // mirror of an armed pair may lag.
 func (a *adviser) isOlder(h HostID) bool {
 	rep := a.host(h).Current()
-	needsAll := h == a.r.Primary || h == a.r.Mirror && a.r.Right == RightLeased
+	needsAll := h == a.r.Primary || (h == a.r.Mirror && a.r.Right == RightLeased)
 	return needsAll && rep.LacksMark && rep.Epoch == a.r.Epoch
 }
 
@@ -214,7 +219,8 @@ func (a *adviser) adviseKeepers() {
 		return !a.isKeeper(Member{Host: c.Host})
 	})
 	for _, c := range keepers {
-		if !a.addRequest(protocol.AdviceStep{Code: protocol.AdviseRecloneKeeper, Host: string(c.Host)}, RecloneRequest{Host: c.Host}) {
+		if !a.addRequest(protocol.AdviceStep{Code: protocol.AdviseRecloneKeeper, Host: string(c.Host)},
+			RecloneRequest{Host: c.Host}) {
 			a.add(protocol.AdviceFix, protocol.AdviseFixReclone, c.Host)
 		}
 	}

@@ -7,7 +7,8 @@ func (a *adviser) hasSickDisk(h HostID) bool { return a.host(h).Current().Health
 // adviseSickPrimary offers a switchover if that helps and no loss is known. The policy has no effect on a strict pair.
 func (a *adviser) adviseSickPrimary() {
 	r := a.r
-	leave := protocol.AdviceStep{Code: protocol.AdviseLeaveSickPrimary, Host: string(r.Primary), Other: string(r.Mirror), Lossless: true}
+	leave := protocol.AdviceStep{Code: protocol.AdviseLeaveSickPrimary, Host: string(r.Primary),
+		Other: string(r.Mirror), Lossless: true}
 	mayLoseCommits := a.w.explainDoubtOnMirror(*r) != ""
 	if mayLoseCommits || a.hasSickDisk(r.Mirror) || !a.addRequest(leave, SwitchoverRequest{AcceptDiscard: true}) {
 		a.add(protocol.AdviceFix, protocol.AdviseRepairDisk, r.Primary)

@@ -144,9 +144,15 @@ func (r *Record) applyCreate(id ID, b Create) (Fact, *Refusal) {
 	if bad := CheckSpec(b); bad != nil {
 		return Fact{}, bad
 	}
-	r.ID, r.Name, r.Members, r.Stage = id, b.Name, b.Members, StageForming
+	r.ID = id
+	r.Name = b.Name
+	r.Members = b.Members
+	r.Stage = StageForming
 	r.Primary, r.Mirror = b.Primary, r.Partner(b.Primary)
-	r.Right, r.Mode, r.Policy, r.LongestLease = RightSole, b.Mode, b.Policy, b.Policy.Lease
+	r.Right = RightSole
+	r.Mode = b.Mode
+	r.Policy = b.Policy
+	r.LongestLease = b.Policy.Lease
 	f := r.newFact(FactCreated, b.Primary, "created with primary %s and mirror %s", r.Primary, r.Mirror)
 	f.By = b.By
 	return f, nil
@@ -171,7 +177,8 @@ func (r *Record) applyBegin() (Fact, *Refusal) {
 	if r.Stage != StageForming {
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v, not forming", r.Name, r.Stage)
 	}
-	r.Stage, r.Epoch = StageReady, 1
+	r.Stage = StageReady
+	r.Epoch = 1
 	return r.newFact(FactFormed, r.Primary, "formed: %s is primary, %s mirror", r.Primary, r.Mirror), nil
 }
 
@@ -236,7 +243,8 @@ func (r *Record) applyPromote(b Promote, at int64) (Fact, *Refusal) {
 	if r.Procedure != nil {
 		p = *r.Procedure
 	}
-	p.Step, p.Timeout = StepPromote, r.Policy.PromoteTimeout
+	p.Step = StepPromote
+	p.Timeout = r.Policy.PromoteTimeout
 	r.Procedure = &p
 	r.Primary, r.Mirror = r.Mirror, r.Primary
 	r.Epoch++
@@ -261,7 +269,8 @@ func (r *Record) setMode(b SetMode) (Fact, *Refusal) {
 	case r.procedureBlocks(""):
 		return Fact{}, r.refuseBusy()
 	}
-	r.Mode, r.Pause = b.Mode, b.Pause
+	r.Mode = b.Mode
+	r.Pause = b.Pause
 	if b.Mode != ModeAutomatic {
 		r.Right = RightSole
 	}
@@ -339,11 +348,12 @@ func (r *Record) stepProcedure(b StepProcedure) (Fact, *Refusal) {
 	if r.Procedure == nil || r.Procedure.ID != b.ID {
 		return Fact{}, r.noProcedure(b.ID)
 	}
-	if b.Step < StepRelease || b.Step > StepArm || b.Step > StepRestart && !r.InMaintenance() {
+	if b.Step < StepRelease || b.Step > StepArm || (b.Step > StepRestart && !r.InMaintenance()) {
 		return Fact{}, refuse(ReasonBadSpec, "", "step of procedure %s is not valid", b.ID)
 	}
 	p := *r.Procedure
-	p.Step, p.Timeout = b.Step, b.Timeout
+	p.Step = b.Step
+	p.Timeout = b.Timeout
 	if p.Kind == KindRestart && p.Step == StepRelease {
 		p.Kind = KindSwitchover // the switchover restarts the former primary's database
 	}
@@ -360,9 +370,11 @@ func (r *Record) endProcedure(b EndProcedure, at int64) (Fact, *Refusal) {
 		return Fact{}, r.noProcedure(b.ID)
 	}
 	p := *r.Procedure
-	kind, word := FactProcedureDone, "done"
+	kind := FactProcedureDone
+	word := "done"
 	if !b.Done {
-		kind, word = FactProcedureFailed, "failed"
+		kind = FactProcedureFailed
+		word = "failed"
 		if r.stepOrder(r.Mirror).Kind == protocol.TaskReclone {
 			r.RecloneWithdrawn = r.Revision + 1 // the revision of this command
 		}
@@ -412,7 +424,9 @@ func (r *Record) applyRemove(b Remove, at int64) (Fact, *Refusal) {
 	if r.Procedure != nil {
 		r.Last = &Outcome{Procedure: *r.Procedure, Done: true, Detail: b.Cause, Ended: at}
 	}
-	r.Stage, r.Procedure, r.Right = StageRemoved, nil, RightSole
+	r.Stage = StageRemoved
+	r.Procedure = nil
+	r.Right = RightSole
 	return f, nil
 }
 
@@ -438,10 +452,13 @@ func (r *Record) applyRestore(b Restore) (Fact, *Refusal) {
 }
 
 func (r *Record) applyAdopt(b Adopt) (Fact, *Refusal) {
-	if r.Stage != StageRestored && r.Stage != StageForming || !r.hasHost(b.Primary) || b.Epoch <= r.Epoch {
+	if (r.Stage != StageRestored && r.Stage != StageForming) || !r.hasHost(b.Primary) || b.Epoch <= r.Epoch {
 		return Fact{}, refuse(ReasonRestored, "", "pair %s cannot adopt epoch %d of %s", r.Name, b.Epoch, b.Primary)
 	}
-	r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil
+	r.Stage = StageReady
+	r.Epoch = b.Epoch
+	r.Right = RightSole
+	r.Procedure = nil
 	r.adoptRoles(b)
 	return r.newFact(FactAdopted, b.Primary, "after the restore %s is primary: %s", b.Primary, b.Cause), nil
 }

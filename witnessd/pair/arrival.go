@@ -18,7 +18,7 @@ func (w *Watch) trackArrival(r *Record, e *ReportReceived, admitted bool) {
 	rep := &e.Report
 	showsData := rep.Engine.showsData()
 	switch h := w.hostState(r, rep.Host); {
-	case r.Stage == StageReady || admitted && (rep.FileKnown || showsData):
+	case r.Stage == StageReady || (admitted && (rep.FileKnown || showsData)):
 		*h.arrival = arrival{}
 	case !rep.Duplicate && (h.arrival.since == 0 || h.arrival.start != rep.Start):
 		*h.arrival = arrival{start: rep.Start, since: e.Receipt}

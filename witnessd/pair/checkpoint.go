@@ -24,7 +24,8 @@ type checkpointClock struct {
 // track records the primary's latest report. The release timeout counts from the end of the first checkpoint. Later
 // ones only suspend it, or a primary that keeps retrying its handover would never time out.
 func (c *checkpointClock) track(p protocol.TaskCheckpoint, now Instant) {
-	starts, ends := p.IsRunning() && !c.progress.IsRunning(), !p.IsRunning() && c.progress.IsRunning()
+	starts := p.IsRunning() && !c.progress.IsRunning()
+	ends := !p.IsRunning() && c.progress.IsRunning()
 	switch {
 	case starts:
 		c.began = now

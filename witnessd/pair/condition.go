@@ -106,7 +106,8 @@ func ConditionOf(r Record, w Watch, now Instant, nodes []Node) Condition {
 	}
 	c.Estimate = EstimateOf(r, w, now, ofPrimary)
 	var live ProtectionState
-	if live, c.Reason, c.Detail = c.classifyProtection(r, w, now); c.Protection == ProtectionUnknown {
+	live, c.Reason, c.Detail = c.classifyProtection(r, w, now)
+	if c.Protection == ProtectionUnknown {
 		c.Protection = live
 	}
 	return c
@@ -147,7 +148,8 @@ func (w *Watch) findSecondWriter(r *Record, now Instant) HostID {
 	}
 	for i := range w.hostCount() {
 		s := w.reportAt(i)
-		h, describesThisEpoch := s.Report.Host, s.At > w.epochSince.Add(pollInterval(&r.Policy))
+		h := s.Report.Host
+		describesThisEpoch := s.At > w.epochSince.Add(pollInterval(&r.Policy))
 		if h != r.Primary && describesThisEpoch && w.Host(r, h, now).Current().Serving {
 			return h
 		}

@@ -58,7 +58,8 @@ func tollSoFar(r Record, w Watch, now Instant) *Toll {
 	case t.Loss > 0 || t.LossMore:
 		t.Log = w.measureUnreplicated(&r, r.Mirror)
 	case l.proof != provedByHandover:
-		t.Former, t.FormerEpoch = r.Primary, r.Epoch
+		t.Former = r.Primary
+		t.FormerEpoch = r.Epoch
 	}
 	return t
 }
@@ -81,7 +82,7 @@ func (w *Watch) examinationDue(r *Record, now Instant) Note {
 	former := w.Host(r, c.Former, now).Current()
 	// In a later epoch, the data may come from an earlier rejoin. Only a pair with replicas keeps track of that.
 	followed := Epoch(former.Examination.Followed)
-	firstRejoin := followed == c.FormerEpoch || followed < c.FormerEpoch && r.Epoch == c.FormerEpoch+1
+	firstRejoin := followed == c.FormerEpoch || (followed < c.FormerEpoch && r.Epoch == c.FormerEpoch+1)
 	rejoined := former.Examination.Epoch == uint64(r.Epoch) && former.Engine.Following
 	// Rows that were never replicated do not show in a rejoin. This leader may not have seen the warning in time.
 	var none protocol.DurabilityFindings
@@ -128,7 +129,8 @@ func (c *Cost) completedAt(at int64, lossUnknown bool) *Cost {
 // limit was never measured.
 func (c *Cost) withdrawBound() {
 	c.OnlyUnlogged = false
-	if c.LossMore = true; c.Kind == KindSiteFailover {
+	c.LossMore = true
+	if c.Kind == KindSiteFailover {
 		c.Loss = 0
 	}
 }

@@ -97,7 +97,8 @@ func (q *checklist) requireHealthy(r Record, w Watch, now Instant) {
 		}
 		return fmt.Sprintf("%s would take over", r.Mirror)
 	})
-	m, serves := w.lastKnown(r, r.Mirror), w.Host(&r, r.Primary, now).Serves()
+	m := w.lastKnown(r, r.Mirror)
+	serves := w.Host(&r, r.Primary, now).Serves()
 	q.require(serves, "primary serves", ReasonNotServing, func() string {
 		if serves {
 			return fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch)
@@ -283,7 +284,7 @@ func DrillEstimate(r Record, w Watch, degree Degree) (away, home time.Duration) 
 // advanceDrill returns the command that advances or ends the running drill, or nil.
 func advanceDrill(r Record, w Watch, now Instant) Body {
 	d := r.Drill
-	if d == nil || r.IsBusy() && d.Step != DrillCount {
+	if d == nil || (r.IsBusy() && d.Step != DrillCount) {
 		return nil
 	}
 	late := now.Sub(w.drill.Since) >= r.drillStepTimeout(d.Step)
@@ -472,7 +473,8 @@ func (d *Drill) awayOutage(r Record, reported DrillReport) time.Duration {
 
 // drillResultJSON returns a drill's results as a JSON object. Host names need no escaping.
 func drillResultJSON(r Record, reported DrillReport, away time.Duration) string {
-	d, why := r.Drill, ReasonNone
+	d := r.Drill
+	why := ReasonNone
 	if d.Trouble != nil {
 		why = d.Trouble.Reason
 	}

@@ -70,7 +70,8 @@ func (r *Record) startDrill(b StartDrill) (Fact, *Refusal) {
 			"at %d", d.Epoch,
 			r.Name, r.Epoch)
 	}
-	r.Drill, r.Drilled = &d, d.Started
+	r.Drill = &d
+	r.Drilled = d.Started
 	return d.newFact(r, FactDrillStarted, "%s: %s", d.titleText(), orNone(d.Reason)), nil
 }
 
@@ -79,7 +80,8 @@ func (r *Record) stepDrill(b StepDrill) (Fact, *Refusal) {
 		return Fact{}, r.noDrill(b.ID)
 	}
 	d := *r.Drill
-	d.Step, d.Epoch = b.Step, r.Epoch
+	d.Step = b.Step
+	d.Epoch = r.Epoch
 	if d.Trouble == nil {
 		d.Trouble = b.Trouble
 	}
@@ -91,12 +93,15 @@ func (r *Record) endDrill(b EndDrill) (Fact, *Refusal) {
 	if r.Drill == nil || r.Drill.ID != b.ID {
 		return Fact{}, r.noDrill(b.ID)
 	}
-	kind, end := FactDrillDone, "done"
+	kind := FactDrillDone
+	end := "done"
 	if !b.Done {
-		kind, end = FactDrillFailed, "not finished"
+		kind = FactDrillFailed
+		end = "not finished"
 	}
 	f := r.Drill.newFact(r, kind, "%s %s: %s", r.Drill.titleText(), end, b.Detail)
-	r.Drill, r.DrillDone = nil, b.Done
+	r.Drill = nil
+	r.DrillDone = b.Done
 	return f, nil
 }
 
@@ -106,11 +111,13 @@ func (r *Record) noDrill(id string) *Refusal {
 
 // dropDrill ends the drill if a command has taken the pair out of StageReady or replaced one of its hosts.
 func (r *Record) dropDrill() []Fact {
-	if r.Drill == nil || r.Stage == StageReady && r.memberIndex(r.Drill.Writer) >= 0 && r.memberIndex(r.Drill.Home) >= 0 {
+	if r.Drill == nil || (r.Stage == StageReady && r.memberIndex(r.Drill.Writer) >= 0 &&
+		r.memberIndex(r.Drill.Home) >= 0) {
 		return nil
 	}
 	d := r.Drill
-	r.Drill, r.DrillDone = nil, false
+	r.Drill = nil
+	r.DrillDone = false
 	return []Fact{d.newFact(r, FactDrillFailed, "%s not finished: the pair was changed", d.titleText())}
 }
 
@@ -123,7 +130,8 @@ func (d *Drill) titleText() string {
 
 func (d *Drill) newFact(r *Record, kind FactKind, format string, args ...any) Fact {
 	f := r.newFact(kind, d.Home, format, args...)
-	f.Procedure, f.By = d.ID, d.By
+	f.Procedure = d.ID
+	f.By = d.By
 	return f
 }
 

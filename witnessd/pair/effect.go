@@ -17,7 +17,7 @@ func PredictEffect(r Record, w Watch, req AdminRequest, now Instant) Effect {
 	c := req.claim(&r)
 	r = r.withoutProcedure()
 	e := Effect{After: r, Forced: c.need == needForced}
-	e.Repairs = e.Forced || c.need == needMirror && w.lacksMirror(&r, now)
+	e.Repairs = e.Forced || (c.need == needMirror && w.lacksMirror(&r, now))
 	switch b := intendedCommand(r, w, req, now).(type) {
 	case nil:
 	case StartDrill:
@@ -68,7 +68,9 @@ func PredictSettled(r Record, l Lost) Prediction {
 	if l.Hosts[r.Primary] {
 		return Prediction{Fate: FateDown, Reason: ReasonAlreadyPrimary, Detail: string(r.Primary) + " is its primary"}
 	}
-	r.Stage, r.Procedure, r.Drill = StageReady, nil, nil
+	r.Stage = StageReady
+	r.Procedure = nil
+	r.Drill = nil
 	w := NewWatch(r, 0, 0)
 	for i, m := range r.Members {
 		w.Seen[i] = LastReport{Heard: true, Report: Report{

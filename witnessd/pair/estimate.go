@@ -74,7 +74,8 @@ func (w *Watch) servedBefore(r Record, last LastReport, e *ReportReceived) Insta
 // servedBetweenReports returns when a serving primary with a long report interval last renewed its lease with the
 // mirror that sent e; 0: e does not tell.
 func (w *Watch) servedBetweenReports(r Record, e *ReportReceived) Instant {
-	p, m := w.lastKnown(r, r.Primary), &e.Report
+	p := w.lastKnown(r, r.Primary)
+	m := &e.Report
 	mirrorGrants := m.Host == r.Mirror && m.HearsPartner && m.Promise > 0
 	if !mirrorGrants || p.due == 0 || !p.Report.Serving {
 		return 0
@@ -101,7 +102,8 @@ func (w *Watch) unservedSince(r Record) Instant {
 // estimateOutage returns the expected write downtime, assuming that the mirror may take over. The result is
 // stable across the heartbeats of a healthy pair.
 func estimateOutage(r Record, w Watch, now Instant) time.Duration {
-	gone, rest := downtimeSoFar(r, w, now), max(0, w.LeaseUntil.Sub(now))
+	gone := downtimeSoFar(r, w, now)
+	rest := max(0, w.LeaseUntil.Sub(now))
 	if m := w.lastKnown(r, r.Mirror); m.Report.Promise > r.Policy.Lease { // it dates from an earlier policy
 		rest = max(rest, m.Report.Promise-now.Sub(m.At))
 	}
@@ -138,7 +140,8 @@ const riskReportDelay = 30 * time.Second
 // updateEstimate records the current state and reports whether a TARGET_AT_RISK event is due.
 func (k *risk) updateEstimate(over bool, now Instant) bool {
 	if over != k.over {
-		k.over, k.since = over, now
+		k.over = over
+		k.since = now
 	}
 	if over == k.reported || now.Sub(k.since) < riskReportDelay {
 		return false
@@ -158,14 +161,16 @@ func (k risk) nextDeadline() Instant {
 // checkTargets returns a note, once per episode, when a failover would miss the RTO or the RPO. Paused pairs get
 // no note.
 func checkTargets(r Record, w Watch, now Instant) (Watch, Note) {
-	takes, automatic := estimateOutage(r, w, now), r.Mode == ModeAutomatic
+	takes := estimateOutage(r, w, now)
+	automatic := r.Mode == ModeAutomatic
 	lost := w.boundMirrorLoss(&r).span
 	// If no failover is possible, only the downtime so far counts.
 	long := takes > r.Policy.RTO && (downtimeSoFar(r, w, now) > r.Policy.RTO || mayFailOverOnLoss(r, w, now))
 	if w.risks[0].updateEstimate(automatic && long, now) {
 		text := "a failover would take about %v, and the RTO is %v"
 		if gone := downtimeSoFar(r, w, now); gone > r.Policy.RTO {
-			takes, text = gone, "no primary is known to have accepted writes for %v, and the RTO is %v"
+			takes = gone
+			text = "no primary is known to have accepted writes for %v, and the RTO is %v"
 		}
 		return w, Note{Kind: FactTargetAtRisk, Cause: fmt.Sprintf(text, roundToSeconds(takes), r.Policy.RTO)}
 	}

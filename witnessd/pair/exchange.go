@@ -134,7 +134,7 @@ func (w *Watch) IsSpareTimerRunning(r *Record, now Instant) bool {
 // resetsSpareTimer reports whether the mirror replicates. A reclone counts too, unless commits wait for it: a spare
 // would otherwise abort every clone that takes longer than the policy's time.
 func (r *Record) resetsSpareTimer(mirror *Report) bool {
-	return mirror.Engine.Following || r.stepOrder(r.Mirror).Kind == protocol.TaskReclone && !r.Policy.Strict
+	return mirror.Engine.Following || (r.stepOrder(r.Mirror).Kind == protocol.TaskReclone && !r.Policy.Strict)
 }
 
 // trackMirror records until when the mirror is known to replicate.

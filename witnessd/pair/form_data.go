@@ -34,8 +34,10 @@ func (q *checklist) checkPrimaryIsNewer(r *Record, p, m *Engine) {
 // compareFirstCopies tells whether a new pair's primary has all that counts of its mirror's data. On one branch that is
 // [lineage.Compare]. Otherwise no epoch shows which branch was given up, so the one that began later counts.
 func compareFirstCopies(p, m *Engine) lineage.Relation {
-	own, mirror := p.holding(), m.holding()
-	end, mirrorEnd := p.History.End(), m.History.End()
+	own := p.holding()
+	mirror := m.holding()
+	end := p.History.End()
+	mirrorEnd := m.History.End()
 	further := mirror.End() > own.End()
 	switch {
 	case m.SystemID != p.SystemID || m.Following:
@@ -79,7 +81,7 @@ func compareFirstPositions(p, m *Engine) lineage.Relation {
 		return lineage.Unknown
 	}
 	further := m.Position > p.Position
-	ahead := m.Timeline > p.Timeline || further && (m.Timeline == p.Timeline || m.runsAsPrimary())
+	ahead := m.Timeline > p.Timeline || (further && (m.Timeline == p.Timeline || m.runsAsPrimary()))
 	mirrorEnd := lineage.Point{Series: p.History.End().Series, Branch: m.Timeline, Offset: m.Position}
 	if !p.History.EndOf(mirrorEnd).IsZero() { // the mirror's timeline is the primary's, or an earlier one
 		ahead = ahead && further

@@ -31,7 +31,7 @@ func (w *Watch) ReportsCurrent(r Record, now Instant) bool {
 func (w *Watch) ReportsCurrentFor(r Record, req AdminRequest, now Instant) bool {
 	c := req.claim(&r)
 	return c.ignoresReports ||
-		w.areMembersCurrent(&r, now) && (!r.IsReplica(c.replica) || w.isCurrent(w.lastKnown(r, c.replica), &r.Policy, now))
+		(w.areMembersCurrent(&r, now) && (!r.IsReplica(c.replica) || w.isCurrent(w.lastKnown(r, c.replica), &r.Policy, now)))
 }
 
 func (w *Watch) areMembersCurrent(r *Record, now Instant) bool {

@@ -66,7 +66,8 @@ func handleHooks(r Record, w Watch, e HooksReported, now Instant) (Watch, []Acti
 		if hook.Sequence <= done {
 			continue
 		}
-		h.noting, h.mark = true, hookMark{host: e.Host, start: e.Start, sequence: hook.Sequence}
+		h.noting = true
+		h.mark = hookMark{host: e.Host, start: e.Start, sequence: hook.Sequence}
 		h.usedUntil = max(h.usedUntil, now).Add(hookInterval)
 		w.hooks = &h
 		note := hook.toNote(e.Host)
@@ -89,7 +90,8 @@ func (h Hook) toNote(on HostID) Note {
 	n := Note{Kind: FactHookDone, Host: on}
 	ended := "done"
 	if !h.OK {
-		n.Kind, ended = FactHookFailed, "failed"
+		n.Kind = FactHookFailed
+		ended = "failed"
 	}
 	n.Cause = fmt.Sprintf("hook %s on %s for %s (epoch %d) %s after %v", cmp.Or(h.Command, "(no command)"), on,
 		cmp.Or(h.Event, "no event"), h.Epoch, ended, h.Took.Round(time.Millisecond))
@@ -133,7 +135,8 @@ func hookApplied(r Record, w Watch, n Note) (Watch, []Action) {
 	others := slices.DeleteFunc(slices.Clone(h.recorded), func(m hookMark) bool {
 		return m.host == h.mark.host || !r.hasHost(m.host)
 	})
-	h.recorded, h.noting = append(others, h.mark), false
+	h.recorded = append(others, h.mark)
+	h.noting = false
 	w.hooks = &h
 	var nudges []Action
 	if w.lastKnown(r, r.Primary).Report.Request != RequestNone {

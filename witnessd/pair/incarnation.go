@@ -43,7 +43,7 @@ func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
 
 // matchesIncarnation reports whether an incarnation needs no admission: it sent this report, or its agent names none.
 func (s *LastReport) matchesIncarnation(incarnation string) bool {
-	return incarnation == "" || s.Heard && sameIncarnation(s.Report.Incarnation, incarnation)
+	return incarnation == "" || (s.Heard && sameIncarnation(s.Report.Incarnation, incarnation))
 }
 
 // incumbentOf returns the incarnation for which a host's name is reserved; empty: any may take the name.
@@ -120,7 +120,9 @@ func (w *Watch) challengeOf(r Record, h HostID) challenge {
 func handleDuplicate(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	rep := &e.Report
 	h := w.hostState(&r, rep.Host)
-	own, d, c := h.seen, h.duplicate, h.challenge
+	own := h.seen
+	d := h.duplicate
+	c := h.challenge
 	if !rep.Duplicate {
 		*h.refusedAt = e.Receipt
 		if c.sent == c.answered {
@@ -134,11 +136,12 @@ func handleDuplicate(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	if d.incarnation != rep.Incarnation {
 		return w, nil // one at a time, or two copies would fill the history
 	}
-	d.Address, d.reportedAt = rep.Address, e.Receipt
+	d.Address = rep.Address
+	d.reportedAt = e.Receipt
 	if own.Report.Incarnation != rep.Incarnation {
 		d.Incumbent = own.Report.Address
 	}
-	if d.noted || w.Pending.Active || !own.Heard && e.Receipt < w.Since.Add(r.LongestLease+w.InitialInterval) {
+	if d.noted || w.Pending.Active || (!own.Heard && e.Receipt < w.Since.Add(r.LongestLease+w.InitialInterval)) {
 		return w, nil
 	}
 	d.noted = true

@@ -76,7 +76,9 @@ func (r *Record) listReplicasIn(site string) (hosts []HostID) {
 // rememberSites records the sites that a command makes the pair leave, and forgets them when it is back. A pair that
 // stops spanning sites always remembers them, because an operator's exchange may be a repair too.
 func (r *Record) rememberSites(before *Record, body Body) {
-	home, was, is := &r.Policy.Sites, before.currentSites(), r.currentSites()
+	home := &r.Policy.Sites
+	was := before.currentSites()
+	is := r.currentSites()
 	if home.Declared || is == was {
 		return
 	}
@@ -118,11 +120,13 @@ func (r *Record) checkSites(findObstacle func(HostID) string) []Warning {
 	site := either(is.Primary == want.Mirror, want.Primary, want.Mirror)
 	switch {
 	case want.spansSites() && is.isKnown() && !is.spansSites():
-		w.Code, w.Text = "single_site", fmt.Sprintf("%s and %s are both in site %s, but the pair should span %s and %s: "+
+		w.Code = "single_site"
+		w.Text = fmt.Sprintf("%s and %s are both in site %s, but the pair should span %s and %s: "+
 			"no synchronous standby would survive the loss of %[3]s", r.Primary, r.Mirror, is.Primary, want.Primary, want.Mirror)
 	case (want.Declared || !want.spansSites()) && is.Primary != want.Primary,
 		!is.spansSites() && !want.hasSite(is.Primary):
-		w.Host, w.Text = r.Primary, fmt.Sprintf("primary %s is not in the preferred site %s", r.Primary, want.Primary)
+		w.Host = r.Primary
+		w.Text = fmt.Sprintf("primary %s is not in the preferred site %s", r.Primary, want.Primary)
 		site = want.Primary
 	case want.Declared && is.Mirror != want.Mirror, want.spansSites() && !is.isKnown():
 		w.Text = fmt.Sprintf("mirror %s should be in site %s", r.Mirror, site)
@@ -131,7 +135,8 @@ func (r *Record) checkSites(findObstacle func(HostID) string) []Warning {
 	}
 	w.Remedy = "to accept the present sites, run witnessctl pair set " + r.Name + " --sites auto"
 	var obstacle string
-	if w.Command, obstacle = r.adviseMove(w.Host, site, findObstacle); w.Command == "" {
+	w.Command, obstacle = r.adviseMove(w.Host, site, findObstacle)
+	if w.Command == "" {
 		w.Remedy = obstacle + "; " + w.Remedy
 	} else { // The command is shown right after the remedy.
 		w.Remedy += "; or else return to site " + site
@@ -141,7 +146,8 @@ func (r *Record) checkSites(findObstacle func(HostID) string) []Warning {
 
 // adviseMove returns the next command that moves a member's role to a site, or else what prevents that.
 func (r *Record) adviseMove(member HostID, site string, findObstacle func(HostID) string) (command, obstacle string) {
-	hosts, viaMirror := r.listReplicasIn(site), member == r.Primary && r.siteName(r.Mirror) == site
+	hosts := r.listReplicasIn(site)
+	viaMirror := member == r.Primary && r.siteName(r.Mirror) == site
 	if viaMirror {
 		hosts = slices.Insert(hosts, 0, r.Mirror)
 	}

@@ -96,7 +96,8 @@ func (w *Watch) localDataCheck(r *Record) LocalDataCheck {
 	if primary.LocalData == nil || w.epochEnding(*r) {
 		return LocalDataCheck{}
 	}
-	p, d := r.Procedure, r.Drill
+	p := r.Procedure
+	d := r.Drill
 	if p == nil {
 		if d != nil && d.Degree == DegreePlug && d.Step == DrillWriter && !d.AcceptDiscard {
 			return LocalDataCheck{ID: d.ID}
@@ -116,7 +117,8 @@ func (w *Watch) localDataCheck(r *Record) LocalDataCheck {
 // readLocalDataCheck reports whether the running operation may stop the primary, or else why it must end. While the
 // primary is still looking, it returns false and nil.
 func (w *Watch) readLocalDataCheck(r *Record) (passed bool, bad *Refusal) {
-	check, found := w.localDataCheck(r), w.lastKnown(*r, r.Primary).Report.LocalData
+	check := w.localDataCheck(r)
+	found := w.lastKnown(*r, r.Primary).Report.LocalData
 	switch {
 	case check.ID == "":
 		return true, nil
@@ -144,7 +146,8 @@ func (w *Watch) addDiscarded(r *Record, t *Toll, l loss) {
 		}
 		clauses = append(clauses, text)
 		if l.proof == provedByHandover || l.doubt.onlyUnlogged {
-			t.LossMore, t.OnlyUnlogged = true, true
+			t.LossMore = true
+			t.OnlyUnlogged = true
 		}
 	}
 	switch {

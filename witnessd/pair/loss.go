@@ -159,8 +159,10 @@ func (w *Watch) mayReleaseCommits(r *Record, l loss) bool {
 
 // boundMirrorLoss returns what the state of replication proves, however old the reports are.
 func (w *Watch) boundMirrorLoss(r *Record) loss {
-	p, m := w.lastKnown(*r, r.Primary), &w.lastKnown(*r, r.Mirror).Report
-	released, waiting := w.epochReleased(*r), p.Report.Engine.Commits == "held"
+	p := w.lastKnown(*r, r.Primary)
+	m := &w.lastKnown(*r, r.Mirror).Report
+	released := w.epochReleased(*r)
+	waiting := p.Report.Engine.Commits == "held"
 	// An engine that releases commits by itself states a bound, or refuses a promotion without a release.
 	bound := m.Engine.LossBound
 	if released || m.Engine.NeedsRelease {
@@ -192,11 +194,12 @@ func (w *Watch) boundMirrorLoss(r *Record) loss {
 // wait, and nothing suggests that they are being released. A SQL Server primary may number the same data higher than
 // its mirror, which errs toward an unknown loss.
 func (w *Watch) hasCaughtUp(r *Record) bool {
-	p, m := w.lastKnown(*r, r.Primary), &w.lastKnown(*r, r.Mirror).Report.Engine
+	p := w.lastKnown(*r, r.Primary)
+	m := &w.lastKnown(*r, r.Mirror).Report.Engine
 	gap := lineage.Compare(lineage.Holding{Timeline: m.Timeline, Position: m.Position},
 		lineage.Holding{Timeline: p.Report.Engine.Timeline, Position: p.heldFrom})
 	releasing := p.Report.Engine.MirrorDetached || p.Report.Request == RequestExpose
-	staysCaughtUp := w.epochReleased(*r) || m.Following && !releasing
+	staysCaughtUp := w.epochReleased(*r) || (m.Following && !releasing)
 	// In an earlier epoch, commits may have waited for another mirror.
 	isCurrent := p.Report.Epoch == r.Epoch
 	// Only the primary knows of commits that it released between two reports.
@@ -205,8 +208,10 @@ func (w *Watch) hasCaughtUp(r *Record) bool {
 
 // trustMirror withdraws a proof that rests on the mirror's confirmations, if the mirror may have lost data since.
 func (w *Watch) trustMirror(r *Record, l loss) loss {
-	mirror, p := w.lastKnown(*r, r.Mirror), w.lastKnown(*r, r.Primary)
-	m, mark := &mirror.Report, w.Marks(r).Acknowledged
+	mirror := w.lastKnown(*r, r.Mirror)
+	p := w.lastKnown(*r, r.Primary)
+	m := &mirror.Report
+	mark := w.Marks(r).Acknowledged
 	// A mark lags unless it comes from a serving primary, or with the release of a handover.
 	isCurrent := m.HearsPartner && (p.Report.Serving || l.proof == provedByHandover)
 	isOlderRelease := m.Epoch > 0 && m.Marks.Since == 0 && m.Engine.History == nil
@@ -273,7 +278,8 @@ func (s *LastReport) trackDurability(previous protocol.DurabilityFindings) {
 		// Every new primary awaits its first check. An unrelated check that keeps failing must not preserve that.
 		isChecked := previous.AwaitsCheck && s.Report.Engine.Primary && !s.Report.Engine.Stopped
 		if s.durability.Unconfirmed == "" && !isChecked {
-			s.durability.Unconfirmed, s.durability.AwaitsCheck = previous.Unconfirmed, previous.AwaitsCheck
+			s.durability.Unconfirmed = previous.Unconfirmed
+			s.durability.AwaitsCheck = previous.AwaitsCheck
 		}
 	}
 }

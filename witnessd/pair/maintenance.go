@@ -63,7 +63,7 @@ func readResult(r Record, w *Watch, h HostID, now Instant) (done bool, failure s
 }
 
 func (r *Report) supports(k ProcedureKind) bool {
-	return k == KindReclone && r.CanReclone || k == KindUpgrade && r.CanUpgrade
+	return (k == KindReclone && r.CanReclone) || (k == KindUpgrade && r.CanUpgrade)
 }
 
 // lostAt returns when a procedure stops waiting for an unreachable host. That leaves time to restart its agent.
@@ -144,7 +144,7 @@ func awaitArming(r Record, w *Watch, now Instant, late bool) Body {
 	switch {
 	case follows && r.Armed():
 		return r.completeProcedure(cloned + ", and the pair is armed" + r.outdatedReplicasText())
-	case follows && (r.Mode != ModeAutomatic || MirrorIsOptional(r, *w, now) && w.knowsRecord(r, r.Primary)):
+	case follows && (r.Mode != ModeAutomatic || (MirrorIsOptional(r, *w, now) && w.knowsRecord(r, r.Primary))):
 		return r.completeProcedure(cloned + "; the pair is not armed while it is paused or that host is drained")
 	case late || w.isLost(r, r.Mirror, now):
 		return r.failProcedure(ReasonNotFollowing, cloned+", but the mirror has not caught up")

@@ -29,17 +29,18 @@ func (w *Watch) trackMarks(r *Record, rep *Report) {
 func (w *Watch) MarksAreUrgent(r *Record, logged lineage.Marks, now Instant) bool {
 	logged = logged.Merge(r.Marks)
 	latest := logged.Merge(w.marks)
-	commandFollows := w.Pending.Active || r.Procedure != nil && !r.InMaintenance() || w.Waiting() != PriorityNone
+	commandFollows := w.Pending.Active || (r.Procedure != nil && !r.InMaintenance()) || w.Waiting() != PriorityNone
 	if latest == logged || commandFollows {
 		return false // that command carries them
 	}
 	relayed := w.Host(r, r.Mirror, now).Current().HearsPartner
-	return latest.Timeline.Compare(logged.Timeline) > 0 || !w.Fresh(*r, r.Primary, now) && !relayed
+	return latest.Timeline.Compare(logged.Timeline) > 0 || (!w.Fresh(*r, r.Primary, now) && !relayed)
 }
 
 // marksFor returns the marks that a command carries. An epoch that begins with an accepted loss voids earlier marks.
 func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
-	m, next := w.Marks(r), uint64(r.Epoch+1)
+	m := w.Marks(r)
+	next := uint64(r.Epoch + 1)
 	primary := w.lastKnown(*r, r.Primary)
 	switch b := body.(type) {
 	case Promote:
@@ -98,7 +99,8 @@ func (w *Watch) markUnknownBranch(r *Record, b Adopt) (m lineage.Marks) {
 	}
 	for i := range w.hostCount() {
 		rep := &w.reportAt(i).Report
-		end, own := rep.Engine.History.End(), primary.Engine.History
+		end := rep.Engine.History.End()
+		own := primary.Engine.History
 		hasOnlyData := !rep.FileKnown && !end.IsZero() && !rep.Engine.isOtherDatabase(&primary.Engine)
 		// The rest of a branch that the primary has left was given up in a failover.
 		givenUp := !own.EndOf(end).IsZero() && !end.SameBranch(own.End())
@@ -131,7 +133,7 @@ func (e Engine) acceptsLoss() bool { return e.History != nil && e.History.LossAc
 
 // mirrorWasComplete reports whether the mirror has confirmed every acknowledged commit.
 func (w *Watch) mirrorWasComplete(r *Record) bool {
-	return r.Right == RightLeased || w.epochReleased(*r) && w.ReleasedEverything
+	return r.Right == RightLeased || (w.epochReleased(*r) && w.ReleasedEverything)
 }
 
 // checkMark refuses a mirror that is known to be older than the pair. Its engine checks again during the promotion.

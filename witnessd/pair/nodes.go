@@ -50,7 +50,8 @@ func isSameMachine(a, b string) bool {
 		a, b = b, a
 	}
 	short, domain, _ := strings.Cut(b, ".")
-	return a != "" && (strings.EqualFold(a, b) || strings.EqualFold(a, short) && strings.Trim(domain, "0123456789.") != "")
+	return a != "" && (strings.EqualFold(a, b) ||
+		(strings.EqualFold(a, short) && strings.Trim(domain, "0123456789.") != ""))
 }
 
 // NodeLoss is what a loss does to the witness.
@@ -67,11 +68,14 @@ func (l NodeLoss) QuorumLost() bool { return l.Left < l.Needed }
 // unreliable voter counts only if no running node is lost, so that the quorum of today stays as it is.
 func LoseNodes(nodes []Node, named []string, hosts []Member) NodeLoss {
 	var l NodeLoss
-	voters, unreliable, losesRunning := 0, 0, false
+	voters := 0
+	unreliable := 0
+	losesRunning := false
 	for _, n := range nodes {
 		lost := slices.Contains(named, n.ID) || slices.ContainsFunc(hosts, n.RunsOn)
 		if lost {
-			l.Nodes, l.Leader = append(l.Nodes, n.ID), l.Leader || n.Leader
+			l.Nodes = append(l.Nodes, n.ID)
+			l.Leader = l.Leader || n.Leader
 		}
 		if n.Voter {
 			voters++

@@ -17,7 +17,7 @@ func (w *Watch) olderDue(r *Record, now Instant) Note {
 	for i := range w.hostCount() {
 		s := w.reportAt(i)
 		rep := &s.Report
-		if !rep.LacksMark && !rep.KeepsCommits || rep.Epoch != r.Epoch || s.olderNoted == r.Epoch {
+		if (!rep.LacksMark && !rep.KeepsCommits) || rep.Epoch != r.Epoch || s.olderNoted == r.Epoch {
 			continue
 		}
 		if note := w.describeOlder(r, rep); note.Kind != "" && !w.expectsFailover(r, now) {

@@ -123,7 +123,9 @@ func (op *operation) abortFor(r Record, n need, why *Refusal) Body {
 }
 
 func (op *operation) refuseBusy(r Record) *Refusal {
-	a, reason, remedy := op.describeActivity(r), ReasonProcedureUnderWay, "wait for it to finish"
+	a := op.describeActivity(r)
+	reason := ReasonProcedureUnderWay
+	remedy := "wait for it to finish"
 	if op.busy != "" {
 		reason = op.busy
 	}
@@ -207,7 +209,7 @@ func (req CancelRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 		return req.ID != "" && op.describeActivity(r).ID != req.ID
 	})
 	for _, op := range running {
-		if op.yields&needCancel != 0 || op.promotesTarget && w.mayCancelCheckpoint(&r, now) {
+		if op.yields&needCancel != 0 || (op.promotesTarget && w.mayCancelCheckpoint(&r, now)) {
 			why := fmt.Sprintf("canceled by %s: %s", cmp.Or(req.By, "an operator"), orNone(req.Reason))
 			return op.abortFor(r, needCancel, &Refusal{Reason: ReasonAborted, Detail: why}), nil
 		}

@@ -35,7 +35,8 @@ type outageWatch struct {
 // trackOutage detects gaps in the primary's service. It must run before the report replaces the host's previous
 // report.
 func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
-	o, report := &w.outage, &e.Report
+	o := &w.outage
+	report := &e.Report
 	switch {
 	case r.Stage != StageReady:
 		return w
@@ -58,7 +59,7 @@ func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
 	if !o.open && (!report.Serving || restarted) {
 		o.open, o.since, o.more = true, max(w.outageStart(r), o.alive), w.lastServed(r) == 0
 		// A pair that has never armed may still be on its way to its first service.
-		o.expected = o.expected || o.more && r.Epoch == 1 && r.Right == RightSole
+		o.expected = o.expected || (o.more && r.Epoch == 1 && r.Right == RightSole)
 	}
 	if o.open && (o.cause == "" || o.cause == causeUnexplained) {
 		o.cause = cmp.Or(outageCause(r, w, e, restarted), o.cause)
@@ -75,7 +76,8 @@ func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
 // trackCommitWait records the wait of a strict pair's commits as an outage, if it is longer than that of any other
 // pair. The duration is a lower bound, because the primary may take the mirror timeout to notice.
 func trackCommitWait(r *Record, w *Watch, e *ReportReceived) {
-	o, end := &w.outage, e.Receipt
+	o := &w.outage
+	end := e.Receipt
 	if e.Report.CommitsWait {
 		o.waitingSince = cmp.Or(o.waitingSince, e.Receipt)
 		return
@@ -190,7 +192,8 @@ func outageDue(r Record, w Watch, now Instant) (Watch, Note) {
 	if w.outage.ended.Kind != "" || w.outage.reported || now < w.downDue(r) {
 		return w, w.outage.ended
 	}
-	p, m := &w.lastKnown(r, r.Primary).Report, &w.lastKnown(r, r.Mirror).Report
+	p := &w.lastKnown(r, r.Primary).Report
+	m := &w.lastKnown(r, r.Mirror).Report
 	var why string
 	switch hasReport := w.Fresh(r, r.Primary, now); {
 	case hasReport && !p.Serving && w.isKnownDown(r, now):

@@ -44,12 +44,14 @@ func (w *Watch) trackOverride(r *Record, roll *rollCall, now Instant) {
 	if roll.awaits(waitUnknownHosts, waitArrival) {
 		return // the checks begin when a restored witness has waited for every host
 	}
-	o, nextCheck := &w.override, now.Add(pollInterval(&r.Policy))
+	o := &w.override
+	nextCheck := now.Add(pollInterval(&r.Policy))
 	if o.epoch != roll.breakGlass.Epoch {
 		*o = overrideWatch{epoch: roll.breakGlass.Epoch, since: now, nextCheck: nextCheck}
 	}
 	if now >= o.nextCheck {
-		o.nextCheck, o.uncontested = nextCheck, min(o.uncontested+1, overrideChecks)
+		o.nextCheck = nextCheck
+		o.uncontested = min(o.uncontested+1, overrideChecks)
 	}
 	if roll.awaits(waitFirstReport, waitRestart) {
 		o.uncontested = 0
@@ -66,7 +68,8 @@ func (w *Watch) trackOverride(r *Record, roll *rollCall, now Instant) {
 // contestsOverride reports whether a member's report shows the pair in use, despite an undecided break glass. The
 // mirror counts only against a host that has become a replica, and so lacks all commits since it was replaced.
 func (w *Watch) contestsOverride(r *Record, h HostID, now Instant) bool {
-	rep, v := overrideOf(*r, w), w.Host(r, h, now)
+	rep := overrideOf(*r, w)
+	v := w.Host(r, h, now)
 	switch {
 	case rep == nil || rep.EpochPrimary == h || r.Stage != StageReady || w.Pending.MovesEpoch:
 		return false
@@ -93,7 +96,7 @@ func (w *Watch) ranSinceOverride(r *Record, h HostID) bool {
 func isPrimaryInUse(r *Record, v HostView) bool {
 	rep := v.Current()
 	// A restarted agent does not know its right yet, and may not know whether commits wait.
-	alone := rep.Sole || r.Right == RightSole && rep.Engine.Commits != "held"
+	alone := rep.Sole || (r.Right == RightSole && rep.Engine.Commits != "held")
 	hasOnlyCopy := rep.Epoch == v.epoch && alone && rep.Engine.Primary && !rep.LacksMark
 	return v.Serves() || hasOnlyCopy
 }
@@ -113,7 +116,10 @@ func (r *Record) adoptOverride(b Adopt, at int64) (Fact, *Refusal) {
 		r.Last = &Outcome{Procedure: *r.Procedure, Reason: ReasonStaleEpoch, Detail: b.Cause, Ended: at}
 	}
 	r.Cost = nil // this incident was not measured, and an earlier cost would be mistaken for its cost
-	r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil
+	r.Stage = StageReady
+	r.Epoch = b.Epoch
+	r.Right = RightSole
+	r.Procedure = nil
 	r.adoptRoles(b)
 	return r.newFact(FactBreakGlass, b.Primary, "break glass: %s", b.Cause), nil
 }

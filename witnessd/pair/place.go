@@ -51,6 +51,7 @@ func (p Place) Site() string {
 // SharedPlaces returns the failure domains that contain both hosts. It omits the site, because sharing a site is
 // normal.
 func (r Record) SharedPlaces() []string {
-	p, q := r.Members[0].Place, r.Members[1].Place
+	p := r.Members[0].Place
+	q := r.Members[1].Place
 	return slices.DeleteFunc(p.Texts(), func(text string) bool { return IsSite(text) || !p.Shares(q, text) })
 }

@@ -97,9 +97,15 @@ func timingProfiles() map[string]Policy {
 
 // ProfileOf returns the name of the timing profile that has these durations, if there is one.
 func ProfileOf(p Policy) (string, bool) {
-	p.Preference, p.Sites, p.Health, p.DisposableTables = Preference{}, Sites{}, HealthPolicy{}, ""
+	p.Preference = Preference{}
+	p.Sites = Sites{}
+	p.Health = HealthPolicy{}
+	p.DisposableTables = ""
 	for name, profile := range timingProfiles() {
-		p.Profile, p.Targets, p.Drills, p.Protection = name, profile.Targets, profile.Drills, Protection{}
+		p.Profile = name
+		p.Targets = profile.Targets
+		p.Drills = profile.Drills
+		p.Protection = Protection{}
 		if p == profile {
 			return name, true
 		}
@@ -139,13 +145,16 @@ func (p Policy) Validate() []string {
 
 // chooseRemedy returns what to do about an invalid policy. A profile changes only the timeouts that it names.
 func (p Policy) chooseRemedy() string {
-	if p.Health.MirrorLagTimeout = 0; p.Validate() == nil {
+	p.Health.MirrorLagTimeout = 0
+	if p.Validate() == nil {
 		return "choose another --mirror-lag-timeout"
 	}
-	if p.SiteLimit = 0; p.Validate() == nil {
+	p.SiteLimit = 0
+	if p.Validate() == nil {
 		return "choose a --site-failover that fits the lease and the rpo, or off"
 	}
-	if p.SpareAfter = SpareOff; p.Validate() == nil {
+	p.SpareAfter = SpareOff
+	if p.Validate() == nil {
 		return "choose another --spare-after, or off"
 	}
 	return "choose a profile: " + timing.ProfileNames

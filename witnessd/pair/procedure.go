@@ -198,7 +198,8 @@ func advanceRelease(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 
 // explainTimeout names what a step of advanceRelease has waited for in vain.
 func explainTimeout(r Record, w Watch, now Instant) string {
-	p, primary := r.Procedure, w.Host(&r, r.Primary, now)
+	p := r.Procedure
+	primary := w.Host(&r, r.Primary, now)
 	if p.Step != StepRelease {
 		return fmt.Sprintf("step %v took longer than %v (%v)", p.Step, p.Timeout, FailoverVerdict(r, w, now))
 	}
@@ -265,7 +266,7 @@ func advancePromotion(r Record, w Watch, now Instant, late bool) (Watch, []Actio
 	case w.epochReleased(r):
 		return proposeEnd(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d before it accepted writes",
 			r.Primary, r.Epoch))
-	case now >= w.LeaseUntil && (w.isUnreachable(r, r.Primary, now) || s.Heard && s.Report.Epoch < r.Epoch):
+	case now >= w.LeaseUntil && (w.isUnreachable(r, r.Primary, now) || (s.Heard && s.Report.Epoch < r.Epoch)):
 		return proposeEnd(r, w, false, ReasonPrimarySilent, fmt.Sprintf("%s became unreachable before it accepted writes",
 			r.Primary))
 	case late:

@@ -51,7 +51,8 @@ func FurthestReplica(r Record, w Watch, now Instant, eligible func(Replica) bool
 // replicaToll returns a lower bound of the loss, from the primary's last known position. Replicas report that too,
 // because the leader may have been lost with the primary.
 func replicaToll(r Record, w *Watch, target HostID, now Instant) Toll {
-	served, end := w.lastServed(r), uint64(0)
+	served := w.lastServed(r)
+	end := uint64(0)
 	for i := range w.hostCount() {
 		s := w.reportAt(i)
 		if rep := &s.Report; rep.Epoch == r.Epoch && rep.Followed == r.Epoch {
@@ -123,8 +124,11 @@ func (req PromoteReplicaRequest) plan(r Record, w Watch, now Instant) (Body, *Re
 		}
 	}
 	for _, h := range PlanReplicaPromotion(r, w, req.Target, now).Unreachable {
-		if p.Off = append(p.Off, h); !slices.Contains(req.HostsOff, h) {
-			p.Fence, p.Step, p.Timeout = append(p.Fence, h), StepFence, 2*time.Minute
+		p.Off = append(p.Off, h)
+		if !slices.Contains(req.HostsOff, h) {
+			p.Fence = append(p.Fence, h)
+			p.Step = StepFence
+			p.Timeout = 2 * time.Minute
 		}
 	}
 	switch {
@@ -243,7 +247,7 @@ func advanceFencingAll(r Record, w Watch, late bool) (Watch, []Action) {
 // database (rule R22), and the next leader would not know of it.
 // As in rule R3, that holds from the moment of the proposal.
 func (w *Watch) isPresumedOff(r *Record, h HostID) bool {
-	return w.Pending.presumesOff && !r.IsReplica(h) || r.promotesReplica() && slices.Contains(r.Procedure.Off, h)
+	return (w.Pending.presumesOff && !r.IsReplica(h)) || (r.promotesReplica() && slices.Contains(r.Procedure.Off, h))
 }
 
 // presumesOff reports whether a command starts a procedure that relies on a member being off.

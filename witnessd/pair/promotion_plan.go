@@ -21,7 +21,8 @@ func PlanForcedPromotion(r Record, w Watch, target HostID, now Instant) (Replica
 	}
 	plan := ReplicaPromotion{Mirror: r.Primary, Further: ranking.Find(r.Mirror).Behind, Toll: *tollSoFar(r, w, now)}
 	if !plan.Toll.LossMore {
-		plan.LossLimit, plan.Toll.Loss = plan.Toll.Loss, 0
+		plan.LossLimit = plan.Toll.Loss
+		plan.Toll.Loss = 0
 	}
 	if r.Right == RightSole && !w.Fresh(r, r.Primary, now) && !w.epochReleased(r) {
 		plan.Unreachable = []HostID{r.Primary}
@@ -106,7 +107,7 @@ func (w *Watch) requiresBestCopy(r *Record) bool {
 	if p == nil || p.Epoch != r.Epoch {
 		return false
 	}
-	choosesTarget := p.Kind == KindForced || p.Kind == KindForcedReplica && p.Campaign != ""
+	choosesTarget := p.Kind == KindForced || (p.Kind == KindForcedReplica && p.Campaign != "")
 	return choosesTarget && p.AcceptLoss && !w.targetNamed
 }
 
@@ -114,7 +115,7 @@ func (w *Watch) requiresBestCopy(r *Record) bool {
 func (w *Watch) awaitedCopy(r Record, now Instant) HostID {
 	for _, m := range r.Hosts() {
 		s := w.lastKnown(r, m.Host)
-		outdated := w.Fresh(r, m.Host, now) && (s.At < w.ReleasedAt || m.Host != r.Procedure.Target && s.At < w.step.Since)
+		outdated := w.Fresh(r, m.Host, now) && (s.At < w.ReleasedAt || (m.Host != r.Procedure.Target && s.At < w.step.Since))
 		expected := r.IsReplica(m.Host) && w.Host(&r, m.Host, now).Contact == Awaited
 		if m.Host != r.Primary && (outdated || expected) {
 			return m.Host
@@ -132,7 +133,8 @@ func (q *checklist) checkRanking(r Record, w Watch, now Instant) {
 	if w.hasWholeLog(&r, w.lossIfPromoted(&r, r.Mirror, now)) {
 		return
 	}
-	awaited, bad := w.awaitedCopy(r, now), checkBestCopy(r, w, r.Mirror, r.Procedure.HostOff, now)
+	awaited := w.awaitedCopy(r, now)
+	bad := checkBestCopy(r, w, r.Mirror, r.Procedure.HostOff, now)
 	q.require(awaited == "" && bad == nil, "no copy has more than the mirror", ReasonBetterCopy, func() string {
 		switch {
 		case bad != nil:

@@ -26,14 +26,16 @@ func (r *Record) checkQuorumWithout(nodes []Node, hosts ...HostID) *Precondition
 		members[i], _ = r.Host(h)
 	}
 	var inSite []string
-	what, doubt := joinHosts(hosts, " and "), ""
+	what := joinHosts(hosts, " and ")
+	doubt := ""
 	if site := r.SiteOf(hosts[0]); len(hosts) > 1 && site != "" && site == r.SiteOf(hosts[1]) {
 		what = "site " + r.siteName(hosts[0])
 		for _, n := range nodes {
 			if n.Place.Site() == site {
 				inSite = append(inSite, n.ID)
 			} else if n.Place.Site() == "" && n.Up && n.Voter {
-				inSite, doubt = append(inSite, n.ID), ", if "+n.ID+" is there: its site is unknown"
+				inSite = append(inSite, n.ID)
+				doubt = ", if " + n.ID + " is there: its site is unknown"
 			}
 		}
 	}

@@ -130,12 +130,13 @@ func describeCopy(r Record, w *Watch, h HostID, now Instant) *rankedCopy {
 // hasWholeLog reports whether a mirror with this loss can take over with every acknowledged commit of the WAL or
 // binlog. Whatever another copy has beyond it was then never acknowledged.
 func (w *Watch) hasWholeLog(r *Record, l loss) bool {
-	return l.isSynchronous() || l.doubt.kind == unreplicatedRows && w.mirrorWasComplete(r)
+	return l.isSynchronous() || (l.doubt.kind == unreplicatedRows && w.mirrorWasComplete(r))
 }
 
 // measureUnreplicated returns the least that a host lacks of the primary's last report; 0: nothing, or unknown.
 func (w *Watch) measureUnreplicated(r *Record, h HostID) uint64 {
-	own, primary := &w.lastKnown(*r, h).Report.Engine, &w.lastKnown(*r, r.Primary).Report.Engine
+	own := &w.lastKnown(*r, h).Report.Engine
+	primary := &w.lastKnown(*r, r.Primary).Report.Engine
 	if own.SystemID != primary.SystemID {
 		return 0
 	}
@@ -156,10 +157,13 @@ func (c *rankedCopy) compareWithAll(sorted []*rankedCopy) Copy {
 		}
 		switch gap := c.measureGap(other); {
 		case other.outranks(c):
-			result.Behind, result.Diverged, result.Lacks = other.Host, "", gap.Size
+			result.Behind = other.Host
+			result.Diverged = ""
+			result.Lacks = gap.Size
 			return result
 		case gap.Relation == lineage.LacksSome && result.Diverged == "":
-			result.Diverged, result.Lacks = other.Host, gap.Size
+			result.Diverged = other.Host
+			result.Lacks = gap.Size
 		case gap.Relation == lineage.Unknown:
 			result.Uncertain = cmp.Or(result.Uncertain, other.Host)
 		}
@@ -184,7 +188,8 @@ func (c *rankedCopy) outranks(other *rankedCopy) bool {
 	if c.hasWholeLog || c.measureGap(other).Relation == lineage.HasAll {
 		return true
 	}
-	a, b := c.report, other.report
+	a := c.report
+	b := other.report
 	return cmp.Or(compareBools(a.KeepsCommits, b.KeepsCommits), compareBools(b.LacksMark, a.LacksMark),
 		cmp.Compare(a.Followed, b.Followed), compareBools(c.primary, other.primary)) >= 0
 }
@@ -203,7 +208,8 @@ func (c *rankedCopy) isFavoredMirror() bool {
 
 func (c *rankedCopy) holding() lineage.Holding {
 	h := c.report.Engine.holding()
-	h.Epoch, h.Growing = uint64(c.report.Followed), c.Receiving || c.report.Serving
+	h.Epoch = uint64(c.report.Followed)
+	h.Growing = c.Receiving || c.report.Serving
 	return h
 }
 

@@ -75,13 +75,16 @@ func planOverride(r *Record, roll *rollCall) Adopt {
 	a := Adopt{Epoch: roll.breakGlass.Epoch + 1, Override: true}
 	switch primary, mirror := roll.find(r.Primary), roll.find(r.Mirror); {
 	case primary.standing == leaseExpired:
-		a.Primary, a.Cause = r.Mirror, fmt.Sprintf("%s takes over from %s, which is lost; %s has been replaced, and "+
+		a.Primary = r.Mirror
+		a.Cause = fmt.Sprintf("%s takes over from %s, which is lost; %s has been replaced, and "+
 			"what it committed alone is saved there when it rejoins", r.Mirror, r.Primary, host)
 	case primary.standing == provedRunning:
-		a.Primary, a.Cause = r.Primary, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
+		a.Primary = r.Primary
+		a.Cause = fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
 			"that it was off; what %[2]s committed alone is saved there when it rejoins", r.Primary, host)
 	case mirror.standing == provedRunning:
-		a.Primary, a.Cause = r.Primary, fmt.Sprintf("%s stays primary: %s has been replaced, and mirror %s is running; "+
+		a.Primary = r.Primary
+		a.Cause = fmt.Sprintf("%s stays primary: %s has been replaced, and mirror %s is running; "+
 			"what %[2]s committed alone is saved there when it rejoins", r.Primary, host, r.Mirror)
 	default:
 		a.Primary, a.Cause = host, fmt.Sprintf(
@@ -109,10 +112,12 @@ func planAdoption(r *Record, roll *rollCall) Adopt {
 
 // latestEpoch returns the highest epoch that the record or one of its hosts knows, and the primary of that epoch.
 func (c *rollCall) latestEpoch(r *Record) (Epoch, HostID) {
-	epoch, primary := r.Epoch, r.Primary
+	epoch := r.Epoch
+	primary := r.Primary
 	for _, e := range c.hosts {
 		if e.report.FileKnown && e.report.Epoch > epoch {
-			epoch, primary = e.report.Epoch, e.report.EpochPrimary
+			epoch = e.report.Epoch
+			primary = e.report.EpochPrimary
 		}
 	}
 	return epoch, primary
@@ -122,7 +127,7 @@ func (c *rollCall) latestEpoch(r *Record) (Epoch, HostID) {
 // The epoch that such a host reports is not trusted.
 func (c *rollCall) mayHideEpochAbove(epoch Epoch) bool {
 	return slices.ContainsFunc(c.hosts, func(e rollEntry) bool {
-		return e.listed && !e.report.FileKnown || e.file.epoch > epoch
+		return (e.listed && !e.report.FileKnown) || e.file.epoch > epoch
 	})
 }
 
@@ -157,7 +162,8 @@ func (q *checklist) checkWaivedCopies(roll *rollCall, primary HostID) {
 		return
 	}
 	for _, e := range roll.hosts {
-		data, reference := &e.report.Engine, &p.report.Engine
+		data := &e.report.Engine
+		reference := &p.report.Engine
 		hasOnlyData := e.current && !e.report.FileKnown && data.SystemID != ""
 		hasHistories := reference.History != nil || data.History != nil
 		if e.host == primary || !hasOnlyData || !hasHistories {
@@ -219,6 +225,7 @@ func (w *Watch) trackWaiver(r *Record, h HostID) {
 		return
 	}
 	f := w.unlisted.find(h)
-	f.host, f.waived = h, true
+	f.host = h
+	f.waived = true
 	w.unlisted = w.unlisted.with(f)
 }

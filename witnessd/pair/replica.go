@@ -158,7 +158,9 @@ func refuseEarlyReplica(r *Record, w *Watch, c Replica) *Refusal {
 // the newest file names the host, or the host reports the pair in a later epoch. The adoption then waits for
 // that host like for any other, and gives it the role that the newest file names (rule R25).
 func (req AddReplicaRequest) joinedAfterBackup(r *Record, w *Watch) bool {
-	h, own, newest := req.Replica.Host, req.Report, newestFile(w)
+	h := req.Replica.Host
+	own := req.Report
+	newest := newestFile(w)
 	if f := w.unlisted.find(h); f.epoch > 0 {
 		return f.instance == req.Replica.Instance
 	}
@@ -175,7 +177,7 @@ func (req AddReplicaRequest) joinedAfterBackup(r *Record, w *Watch) bool {
 func checkMembersSupport(r Record, w *Watch, replicas int) *Refusal {
 	for _, h := range [...]HostID{r.Primary, r.Mirror} {
 		switch s := w.lastKnown(r, h); {
-		case !s.Heard && (h == r.Primary || r.Replicas == nil && !r.Policy.Strict):
+		case !s.Heard && (h == r.Primary || (r.Replicas == nil && !r.Policy.Strict)):
 			return refuse(ReasonHostSilent, "bring its agent back, or replace the mirror first",
 				"%s has not reported whether its agent supports replicas", h)
 		case !s.Heard:

@@ -113,7 +113,8 @@ func (r *Record) assignRoles(primary, mirror HostID) {
 		r.Replicas = r.Replicas.withoutHost(h).withReplica(Replica{Member: r.Members[i], Spare: true})
 		r.Members[i] = c.Member
 	}
-	r.Primary, r.Mirror = primary, mirror
+	r.Primary = primary
+	r.Mirror = mirror
 }
 
 // applyReplicaBody is the part of applyBody for replicas and sites.
@@ -212,7 +213,8 @@ func (r *Record) exchangeMirror(b ExchangeMirror, at int64) (Fact, *Refusal) {
 	r.Members[r.memberIndex(r.Primary)].LinkAddress = "" // see knowsMirror
 	r.Epoch++
 	if p != nil {
-		r.Last, r.Procedure = &Outcome{Procedure: *p, Done: true, Detail: f.Cause, Ended: at}, nil
+		r.Last = &Outcome{Procedure: *p, Done: true, Detail: f.Cause, Ended: at}
+		r.Procedure = nil
 	}
 	return f, nil
 }
@@ -220,7 +222,7 @@ func (r *Record) exchangeMirror(b ExchangeMirror, at int64) (Fact, *Refusal) {
 // promoteReplica is rule R21. The right becomes sole, because the new mirror may lack commits.
 func (r *Record) promoteReplica(b PromoteReplica, at int64) (Fact, *Refusal) {
 	switch {
-	case !r.promotesReplica() || r.Procedure.Target != b.To && !r.mayReplaceSiteTarget(b.To):
+	case !r.promotesReplica() || (r.Procedure.Target != b.To && !r.mayReplaceSiteTarget(b.To)):
 		return Fact{}, refuse(ReasonNoProcedure, "", "no promotion of %s is under way for pair %s", b.To, r.Name)
 	case r.Procedure.Kind == KindSiteFailover && r.SiteStandby != r.Procedure.Target:
 		return Fact{}, refuse(ReasonNotSiteArmed, "", "%s is not the site standby of pair %s", b.To, r.Name)
@@ -230,7 +232,9 @@ func (r *Record) promoteReplica(b PromoteReplica, at int64) (Fact, *Refusal) {
 		return Fact{}, refuse(ReasonBadSpec, "", "%s cannot be the mirror of pair %s", b.Mirror, r.Name)
 	}
 	p := *r.Procedure
-	p.Target, p.Step, p.Timeout = b.To, StepPromote, r.Policy.PromoteTimeout
+	p.Target = b.To
+	p.Step = StepPromote
+	p.Timeout = r.Policy.PromoteTimeout
 	r.assignRoles(b.To, b.Mirror)
 	r.Procedure, r.Right, r.Cost = &p, RightSole, b.Toll.startCost(p, at)
 	r.Epoch++

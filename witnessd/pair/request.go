@@ -26,8 +26,8 @@ type claim struct {
 
 // currentNeed treats a repair as planned work if there is nothing to repair.
 func (c claim) currentNeed(r *Record, w *Watch, now Instant) need {
-	if c.need == needForced && w.Host(r, r.Primary, now).Serves() ||
-		c.need == needMirror && w.Host(r, r.Mirror, now).Follows() {
+	if (c.need == needForced && w.Host(r, r.Primary, now).Serves()) ||
+		(c.need == needMirror && w.Host(r, r.Mirror, now).Follows()) {
 		return needPlanned
 	}
 	return c.need
@@ -43,7 +43,8 @@ func CheckRequest(r Record, w Watch, req AdminRequest, now Instant) *Refusal {
 // that operation, and preempts is set. Nothing is ended for a request that would be refused, or change nothing.
 func planRequest(r Record, w Watch, req AdminRequest, now Instant) (b Body, preempts bool, bad *Refusal) {
 	c := req.claim(&r)
-	n, free := c.currentNeed(&r, &w, now), r
+	n := c.currentNeed(&r, &w, now)
+	free := r
 	if c.touches&scopeProcedure != 0 {
 		free = r.withoutProcedure()
 	}
@@ -53,7 +54,7 @@ func planRequest(r Record, w Watch, req AdminRequest, now Instant) (b Body, pree
 	conflicts := slices.DeleteFunc(r.runningOperations(), func(op operation) bool { return op.occupies&c.touches == 0 })
 	// A request does not preempt its own campaign, or the work that makes its replica usable.
 	ownCampaign := c.campaign != "" && r.Procedure != nil && r.Procedure.Campaign == c.campaign
-	dependent := ownCampaign || r.worksOn(c.replica) && n != needForced
+	dependent := ownCampaign || (r.worksOn(c.replica) && n != needForced)
 	for _, op := range conflicts {
 		if op.yields&n == 0 || dependent {
 			return nil, false, op.refuseBusy(r)
@@ -106,17 +107,24 @@ func (req CommandRequest) claim(r *Record) claim {
 	replica := HostID("")
 	switch b := req.Body.(type) {
 	case SetMode:
-		c.name, c.touches = fmt.Sprintf("a change of the mode to %v", b.Mode), scopeRoles
+		c.name = fmt.Sprintf("a change of the mode to %v", b.Mode)
+		c.touches = scopeRoles
 	case RemoveReplica:
-		c.name, c.touches, replica = "the removal of "+string(b.Host), scopeReplicas, b.Host
+		c.name = "the removal of " + string(b.Host)
+		c.touches = scopeReplicas
+		replica = b.Host
 	case SetReplica:
-		c.name, c.touches, replica = "a change of replica "+string(b.Replica.Host), scopeReplicas, b.Replica.Host
+		c.name = "a change of replica " + string(b.Replica.Host)
+		c.touches = scopeReplicas
+		replica = b.Replica.Host
 	case ReplaceMirror:
-		c.name, c.touches, c.need = "the replacement of the mirror", scopeHosts, needMirror
+		c.name = "the replacement of the mirror"
+		c.touches = scopeHosts
+		c.need = needMirror
 	case Share:
 		c.touches = scopeSettings
 	case SetPolicy: // turning either off can end an outage, and never waits
-		if b.Policy.Strict && !r.Policy.Strict || b.Policy.SiteLimit > 0 && r.Policy.SiteLimit == 0 {
+		if (b.Policy.Strict && !r.Policy.Strict) || (b.Policy.SiteLimit > 0 && r.Policy.SiteLimit == 0) {
 			c.touches = scopePolicy
 		}
 	}

@@ -67,7 +67,8 @@ func (req RestartRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) 
 
 // advanceRestart waits for the next run of the target's database.
 func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
-	p, s := r.Procedure, w.lastKnown(r, r.Procedure.Target)
+	p := r.Procedure
+	s := w.lastKnown(r, r.Procedure.Target)
 	restarted := w.Fresh(r, p.Target, now) && s.Report.Engine.Run != "" && s.Report.Engine.Run != p.Run
 	mayTakeOver := s.Report.Engine.Following && s.Report.Engine.Promotable && s.Report.Engine.SwitchoverBlocked == ""
 	switch {

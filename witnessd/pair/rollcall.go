@@ -49,7 +49,10 @@ type rollEntry struct {
 	file    unlistedFile // of any other host
 }
 
-func (e *rollEntry) await(cause waitCause) { e.standing, e.cause = awaited, cause }
+func (e *rollEntry) await(cause waitCause) {
+	e.standing = awaited
+	e.cause = cause
+}
 
 // rollCall is all that a recovery may depend on, besides the record.
 type rollCall struct {
@@ -132,7 +135,8 @@ func (c *rollCall) callRestoredHosts(r *Record, w *Watch, now Instant) {
 
 // callMembers establishes whether the pair is in use despite a break glass on its mirror or on a replica.
 func (c *rollCall) callMembers(r *Record, w *Watch, now Instant) {
-	primary, mirror := c.find(r.Primary), c.find(r.Mirror)
+	primary := c.find(r.Primary)
+	mirror := c.find(r.Mirror)
 	c.callMember(r, w, primary, now)
 	if primary.standing != provedRunning { // otherwise nothing that the mirror reports would matter
 		c.callMember(r, w, mirror, now)

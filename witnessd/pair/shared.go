@@ -57,7 +57,8 @@ func (r *Record) applyShare(b Share) (Fact, *Refusal) {
 	}
 	// Apply adds one to the revision, as for every command.
 	next := Shared{Revision: r.Revision + 1, Settings: b.Settings, Logins: b.Logins}
-	r.Former, r.Shared = &former, &next
+	r.Former = &former
+	r.Shared = &next
 	f := r.newFact(FactShared, r.Primary, "for both hosts: %s", describeChanges(former, next))
 	f.By = b.By
 	return f, nil
@@ -162,7 +163,8 @@ func (s *Shared) With(set []Setting, unset []string, allow, disallow []string) (
 		return b, tooManyShared(len(set), len(allow))
 	}
 	if s != nil {
-		b.Settings, b.Logins = slices.Clone(s.Settings), slices.Clone(s.Logins)
+		b.Settings = slices.Clone(s.Settings)
+		b.Logins = slices.Clone(s.Logins)
 	}
 	remove := func(name string) (found bool) {
 		before := len(b.Settings)
@@ -201,7 +203,8 @@ func (s *Shared) With(set []Setting, unset []string, allow, disallow []string) (
 // trackTrial starts the timer of a configuration change that this leader sees for the first time.
 func trackTrial(r Record, w Watch, now Instant) Watch {
 	if r.Former != nil && w.trial != r.Shared.Revision {
-		w.trial, w.trialSince = r.Shared.Revision, now
+		w.trial = r.Shared.Revision
+		w.trialSince = now
 	}
 	return w
 }

@@ -6,12 +6,15 @@ import "github.com/witnessd/witnessd/internal/protocol/hosthealth"
 // primary would step down as after a crash (rule R33). That needs nothing of its disk or its database, and the symptoms
 // of a fault must not block the way out of it.
 func (w *Watch) withoutSymptoms(r Record, now Instant) Watch {
-	result, primary := *w, w.Host(&r, r.Primary, now).Current()
-	disk, e := primary.Health.Disk, &primary.Engine
-	skipsHandover := disk == hosthealth.DiskHung || disk.IsSick() && !r.Policy.Strict && w.explainDoubtOnMirror(r) == ""
+	result := *w
+	primary := w.Host(&r, r.Primary, now).Current()
+	disk := primary.Health.Disk
+	e := &primary.Engine
+	skipsHandover := disk == hosthealth.DiskHung || (disk.IsSick() && !r.Policy.Strict && w.explainDoubtOnMirror(r) == "")
 	if skipsHandover && e.OnlyTimedOut && mayFailOverOnLoss(r, *w, now) {
 		e = &result.lastKnown(r, r.Primary).Report.Engine
-		e.NotReady, e.SwitchoverBlocked = "", ""
+		e.NotReady = ""
+		e.SwitchoverBlocked = ""
 	}
 	return result
 }

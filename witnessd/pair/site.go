@@ -7,16 +7,17 @@ import (
 )
 
 // Rules R23 and R24: automatic site failover. While the pair is site-armed, its primary needs a site lease from
-// Record.SiteStandby (see agent/lease). A site failover has two steps. A procedure first makes the standby stop granting
-// site leases for good, and the promotion follows when the standby reports that the last one has expired. So no site
-// lease outlives its epoch, whichever host is promoted next.
+// Record.SiteStandby (see agent/lease). A site failover has two steps. A procedure first makes the standby stop
+// granting site leases for good, and the promotion follows when the standby reports that the last one has expired. So
+// no site lease outlives its epoch, whichever host is promoted next.
 
 // isRemoteSpare reports whether a replica is a spare in another site than both members.
 func (r *Record) isRemoteSpare(c Replica) bool {
 	if !c.Spare {
 		return false
 	}
-	site, local := c.Place.Site(), []string{r.SiteOf(r.Primary), r.SiteOf(r.Mirror)}
+	site := c.Place.Site()
+	local := []string{r.SiteOf(r.Primary), r.SiteOf(r.Mirror)}
 	return site != "" && !slices.Contains(local, "") && !slices.Contains(local, site)
 }
 

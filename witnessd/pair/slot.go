@@ -58,7 +58,9 @@ func (s *slot) acquire(r *Record, b Body) bool {
 	switch priority := priorityOf(r, b); {
 	case priority == PriorityNone:
 	case s.available:
-		s.waiting, s.revision, s.until = PriorityNone, r.Revision, Never
+		s.waiting = PriorityNone
+		s.revision = r.Revision
+		s.until = Never
 	default:
 		if s.waiting == PriorityNone || priority < s.waiting {
 			s.waiting = priority
@@ -75,7 +77,8 @@ func (w *Watch) releaseSlotIfDone(r *Record, now Instant) {
 		s.until = now.Add(slotTimeout)
 	}
 	if s.until != 0 && (now >= s.until || w.lastKnown(*r, r.Primary).Report.Revision > s.revision) {
-		s.revision, s.until = 0, 0
+		s.revision = 0
+		s.until = 0
 	}
 }
 

@@ -2,7 +2,8 @@ package pair
 
 // CheckSpec validates the specification of a new pair. It returns nil if the pair can be created.
 func CheckSpec(b Create) *Refusal {
-	a, z := b.Members[0], b.Members[1]
+	a := b.Members[0]
+	z := b.Members[1]
 	switch {
 	case !validName(b.Name):
 		return refuse(ReasonBadSpec, "use up to 63 ASCII letters, digits, '-', '_' and '.'",

@@ -21,7 +21,8 @@ func StepLimited(r Record, w Watch, ev Event, now Instant, slotAvailable bool) (
 	if e, ok := ev.(Confirmed); ok {
 		return answerHeartbeat(r, w, e)
 	}
-	w.slot.available, w.replicas = slotAvailable, slices.Clone(w.replicas)
+	w.slot.available = slotAvailable
+	w.replicas = slices.Clone(w.replicas)
 	w, acts := handleEvent(r, w, ev, now)
 	w.slot.available = false
 	w.releaseSlotIfDone(&r, now)
@@ -58,7 +59,9 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 		return handleAdminCall(r, w, e, now)
 	case FenceDone:
 		if r.Procedure != nil && r.Procedure.ID == e.Procedure {
-			w.fence.done, w.fence.ok, w.fence.why = true, e.OK, e.Detail
+			w.fence.done = true
+			w.fence.ok = e.OK
+			w.fence.why = e.Detail
 		}
 	default:
 		panic(fmt.Sprintf("pair: unknown event %T", ev))
@@ -115,7 +118,8 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 // trackRelease records a release reported by either host (rule R9). A release counts only if the current primary
 // made it, for the current epoch.
 func trackRelease(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
-	epoch, relayed := Epoch(0), e.Report.Host == r.Mirror
+	epoch := Epoch(0)
+	relayed := e.Report.Host == r.Mirror
 	switch e.Report.Host {
 	case r.Primary:
 		epoch = e.Report.Released
@@ -126,11 +130,14 @@ func trackRelease(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 		return w, nil
 	}
 	everything := !relayed && e.Report.ReleasedEverything
-	if w.epochReleased(r) || w.epochEnding(r) && relayed {
+	if w.epochReleased(r) || (w.epochEnding(r) && relayed) {
 		w.ReleasedEverything = w.ReleasedEverything || everything
 		return w, nil
 	}
-	w.Released, w.ReleasedEverything, w.ReleasedAt, w.releaseRelayed = epoch, everything, e.Receipt, relayed
+	w.Released = epoch
+	w.ReleasedEverything = everything
+	w.ReleasedAt = e.Receipt
+	w.releaseRelayed = relayed
 	// The primary tells its mirror too, which ends the promise. The promotion needs a report that confirms this.
 	return w, []Action{Nudge{Host: r.Mirror}}
 }
@@ -140,9 +147,11 @@ func trackNotServing(r Record, w Watch, e *ReportReceived) Watch {
 	switch {
 	case e.Report.Host != r.Primary:
 	case e.Report.Serving:
-		w.idle, w.hungFor = false, e.Report.HungFor
+		w.idle = false
+		w.hungFor = e.Report.HungFor
 	case !w.idle:
-		w.idle, w.idleSince = true, e.Receipt
+		w.idle = true
+		w.idleSince = e.Receipt
 	}
 	return w
 }
@@ -173,7 +182,7 @@ func requestedCommand(r Record, w Watch, rep Report) (Body, bool) {
 func changedMember(r Record, rep Report) (Member, bool) {
 	known, _ := r.Host(rep.Host)
 	m := rep.Member
-	if m.Instance != known.Instance || m.LinkAddress == "" || known.LinkAddress == "" && rep.Epoch != r.Epoch {
+	if m.Instance != known.Instance || m.LinkAddress == "" || (known.LinkAddress == "" && rep.Epoch != r.Epoch) {
 		return Member{}, false
 	}
 	// An instance that is empty or down does not know its identity; the record keeps the last one.
@@ -240,12 +249,15 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	}
 	switch {
 	case awaitsAdoption(r, w):
-		a.Mute, a.Refused = true, ReasonRestored
+		a.Mute = true
+		a.Refused = ReasonRestored
 	case agentAhead(r, w) != "":
 		// R18: a member that contests a break glass needs the challenge, which a mute answer does not carry.
-		a.Mute, a.Refused = w.isPresumedOff(&r, e.Host) || !w.contestsOverride(&r, e.Host, e.Receipt), ReasonAhead
+		a.Mute = w.isPresumedOff(&r, e.Host) || !w.contestsOverride(&r, e.Host, e.Receipt)
+		a.Refused = ReasonAhead
 	case w.isPresumedOff(&r, e.Host):
-		a.Mute, a.Refused = true, ReasonWithheld
+		a.Mute = true
+		a.Refused = ReasonWithheld
 	case !e.AskLease && !isUninformedPrimary(r, w, e.Host):
 	case r.Stage != StageReady:
 		a.Refused = ReasonForming
@@ -285,8 +297,12 @@ func handleApplied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) 
 	if r.Epoch != e.Before.Epoch {
 		// R4: a committed change of epoch counts as a grant to the new primary at the moment of its commit.
 		w.LeaseUntil = now.Add(r.LongestLease)
-		w.Released, w.ReleasedEverything, w.ReleasedAt, w.releaseRelayed = 0, false, 0, false
-		w.idle, w.epochSince = false, now
+		w.Released = 0
+		w.ReleasedEverything = false
+		w.ReleasedAt = 0
+		w.releaseRelayed = false
+		w.idle = false
+		w.epochSince = now
 		w.served = w.lastServed(e.Before)
 	}
 	updateSpareTimer(&r, &w, &e, now)
@@ -460,12 +476,14 @@ func noteWouldFailOver(r Record, w Watch, now Instant) (Watch, []Action) {
 func trackAgreement(r Record, w Watch, now Instant) Watch {
 	for _, s := range w.Seen {
 		if !s.Heard || s.Report.Revision != r.Revision || s.Report.Epoch != r.Epoch {
-			w.agreed, w.agreedSince = false, 0
+			w.agreed = false
+			w.agreedSince = 0
 			return w
 		}
 	}
 	if !w.agreed {
-		w.agreed, w.agreedSince = true, now
+		w.agreed = true
+		w.agreedSince = now
 	}
 	return w
 }

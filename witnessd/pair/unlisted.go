@@ -112,8 +112,8 @@ func (q *checklist) checkUnlistedMirror(r *Record, roll *rollCall) {
 		return
 	}
 	mirror := roll.find(primary.EpochMirror)
-	notReplaced := primary.Serving && !primary.Override || primary.HearsPartner
-	ok := roll.find(primary.Host).current && notReplaced || mirror.standing == waived
+	notReplaced := (primary.Serving && !primary.Override) || primary.HearsPartner
+	ok := (roll.find(primary.Host).current && notReplaced) || mirror.standing == waived
 	q.require(ok, string(mirror.host)+" has not taken over", ReasonFileMissing, func() string {
 		if ok {
 			return fmt.Sprintf("%s became the mirror after the backup", mirror.host)

@@ -279,7 +279,8 @@ func underWay(r Record, w Watch) string {
 
 // reportAgeText describes how long ago a host last reported.
 func (w *Watch) reportAgeText(r Record, h HostID, now Instant) string {
-	s, limit := w.lastKnown(r, h), round(w.reportTimeout(r, h))
+	s := w.lastKnown(r, h)
+	limit := round(w.reportTimeout(r, h))
 	ago := now.Sub(s.At)
 	switch {
 	case !s.Heard:

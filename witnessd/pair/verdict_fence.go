@@ -11,7 +11,8 @@ func FenceVerdict(r Record, w Watch, now Instant) Verdict {
 	q := newChecklist(QuestionFence,
 		fmt.Sprintf("would %s stop accepting writes in time if its agent were killed or frozen?", r.Primary))
 	s := w.lastKnown(r, r.Primary)
-	fresh, reason := w.Fresh(r, r.Primary, now), ReasonFenceNeedsAgent
+	fresh := w.Fresh(r, r.Primary, now)
+	reason := ReasonFenceNeedsAgent
 	if !fresh && s.Report.fencesWithoutAgent() {
 		reason = ReasonPrimarySilent
 	}

@@ -46,7 +46,8 @@ func (q *checklist) checkForming(r Record, w Watch, now Instant) {
 	if !w.Fresh(r, r.Primary, now) || !w.Fresh(r, r.Mirror, now) {
 		return
 	}
-	p, m := w.lastKnown(r, r.Primary).Report.Engine, w.lastKnown(r, r.Mirror).Report.Engine
+	p := w.lastKnown(r, r.Primary).Report.Engine
+	m := w.lastKnown(r, r.Mirror).Report.Engine
 	q.require(p.SystemID != "", "primary has data", ReasonPrimaryData, func() string {
 		return fmt.Sprintf("%s has %s", r.Primary, cmp.Or(p.SystemID,
 			"no database: initialize it, or name the other host as primary"))

@@ -27,7 +27,8 @@ type LastReport struct {
 
 // trackReplication sets replicatedAt from the report, or else from its previous value.
 func (s *LastReport) trackReplication(previous Instant) {
-	if s.replicatedAt = previous; s.Report.Engine.Following && s.Report.HearsPartner {
+	s.replicatedAt = previous
+	if s.Report.Engine.Following && s.Report.HearsPartner {
 		s.replicatedAt = s.At
 	}
 }
@@ -39,7 +40,8 @@ func (s *LastReport) trackHeld(previous *LastReport, p *Policy) {
 		return
 	}
 	s.heldFrom = s.Report.Engine.Position
-	was, is := &previous.Report, &s.Report
+	was := &previous.Report
+	is := &s.Report
 	sameRun := was.Epoch == is.Epoch && was.Engine.Run == is.Engine.Run
 	noGap := was.Start == is.Start && was.Sequence+1 == is.Sequence && s.At <= previous.freshUntil(p)
 	if was.Engine.Commits == "held" && sameRun && noGap {

@@ -208,7 +208,8 @@ func (c *Checker) startUrgentProbe(m Member) <-chan struct{} {
 	if done := c.urgent[m.ID]; done != nil {
 		return done
 	}
-	done, ctx := make(chan struct{}), c.running
+	done := make(chan struct{})
+	ctx := c.running
 	if ctx == nil || c.links[m.ID].works() {
 		close(done)
 		return done
@@ -266,7 +267,8 @@ func (c *Checker) Clock() ClockVerdict {
 	members := c.o.Members()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	voters, wall := 0, c.o.Wall()
+	voters := 0
+	wall := c.o.Wall()
 	var readings []clockReading
 	for _, m := range members {
 		if !m.Voter {

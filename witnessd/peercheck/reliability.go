@@ -26,13 +26,15 @@ func (r *Reliability) Record(nodes []*witnessv1.NodeStatus, confirmed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.unreliable == nil {
-		r.unreliable, r.lastSound = map[string]bool{}, map[string]time.Time{}
+		r.unreliable = map[string]bool{}
+		r.lastSound = map[string]time.Time{}
 	}
 	isLate := func(p *witnessv1.NodeProblem) bool { return p.GetCode() == codeNoReport }
 	for _, n := range nodes {
 		switch id := n.GetId(); {
 		case !IsUnreliable(n):
-			r.unreliable[id], r.lastSound[id] = false, clock.Now()
+			r.unreliable[id] = false
+			r.lastSound[id] = clock.Now()
 		case slices.ContainsFunc(n.GetProblems(), isLate):
 		case confirmed || !IsUnproven(n) || clock.Since(r.lastSound[id]) >= graceTimeout:
 			r.unreliable[id] = true

@@ -37,7 +37,8 @@ func (l brokenLink) touches(node string) bool { return l.from == node || l.to ==
 
 // problemOf words the link for one of its ends. Only the leader can tell which end is unreliable.
 func (l brokenLink) problemOf(node string) protocol.NodeProblem {
-	text, remedy := "cannot open a new connection to "+l.to+": "+l.failure, networkRemedy
+	text := "cannot open a new connection to " + l.to + ": " + l.failure
+	remedy := networkRemedy
 	switch {
 	case l.failure == "" && node == l.from:
 		text = "has not shown that it can open a new connection to " + l.to
@@ -166,7 +167,8 @@ func (e Evidence) chooseSuspect(broken []brokenLink) (suspect *witnessv1.NodeSta
 			known = 1
 		}
 		if rank := []int{known, staying, leaves, outgoing}; links > 0 && slices.Compare(rank, best) > 0 {
-			suspect, best = n, rank
+			suspect = n
+			best = rank
 		}
 	}
 	return suspect

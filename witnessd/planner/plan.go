@@ -97,7 +97,8 @@ func DryRun(
 			continue // the step is about a host
 		}
 		shown, bad := c.Preview(v.ForCampaign(s.Pairs[j]), step, s.Now)
-		if c.Steps[i] = shown; bad != nil {
+		c.Steps[i] = shown
+		if bad != nil {
 			blocked[i] = bad
 		}
 	}
@@ -107,7 +108,8 @@ func DryRun(
 func observePairs(all []leader.PairSnapshot) campaign.FleetView {
 	s := campaign.FleetView{Pairs: make([]campaign.Pair, 0, len(all))}
 	for _, live := range all {
-		s.Pairs, s.Now = append(s.Pairs, campaign.Pair{Record: live.Record, Watch: live.Watch}), live.Now
+		s.Pairs = append(s.Pairs, campaign.Pair{Record: live.Record, Watch: live.Watch})
+		s.Now = live.Now
 	}
 	return s
 }

@@ -36,7 +36,9 @@ func SelectMachines(
 		return nil, apierr.BadRequest("specify hosts, nodes or places, such as host=db1, node=n1, site=north",
 			"%d hosts, nodes or places were specified; 1 to %d are allowed", len(selectors), maxSelectors)
 	}
-	places, machines := map[string]pair.Place{}, map[string][]string{} // by machine; machines by KEY=VALUE
+	// By machine; machines by KEY=VALUE.
+	places := map[string]pair.Place{}
+	machines := map[string][]string{}
 	add := func(name string, place []string) {
 		if known, ok := places[name]; ok && (len(place) == 0 || known != pair.Place(name)) {
 			return // a host of several pairs; a record lacks the place until the host has announced it
@@ -62,7 +64,8 @@ func SelectMachines(
 	for _, where := range slices.Compact(slices.Sorted(slices.Values(selectors))) {
 		rarest := slices.MinFunc(strings.Split(where, "/"),
 			func(a, b string) int { return len(machines[a]) - len(machines[b]) })
-		sites, some := map[string]bool{}, false
+		sites := map[string]bool{}
+		some := false
 		for _, name := range machines[rarest] {
 			if p := places[name]; p.In(where) {
 				found[name], some, sites[p.Site()] = true, true, true
@@ -162,7 +165,7 @@ func needsRestart(m pair.Member, report *pair.Report) bool {
 	shown, _ := report.Shown.(*witnessv1.PairReport)
 	isPending := func(w *witnessv1.Warning) bool { return w.GetCode() == "restart_pending" }
 	return len(report.Shared.RestartPending) > 0 ||
-		!strings.HasPrefix(m.Engine, "sqlserver") && slices.ContainsFunc(shown.GetEngine().GetWarnings(), isPending)
+		(!strings.HasPrefix(m.Engine, "sqlserver") && slices.ContainsFunc(shown.GetEngine().GetWarnings(), isPending))
 }
 
 // selectHosts resolves selectors to a sorted list of hosts.

@@ -102,7 +102,7 @@ func (s *Server) finishAudit(ctx context.Context, a *auditedCall, answer any, er
 	s.node.Log.InfoContext(ctx, "change requested", "call", record.Asked.Call, "pair", record.PairName, "by", record.By,
 		"from", record.Asked.From, "outcome", outcome)
 	// A node of an older release would stop at the entry, and a former leader cannot write it.
-	if a.recorded || !s.node.Ledger.SupportsAudit() || err == nil && s.endsLeadership(a.req) {
+	if a.recorded || !s.node.Ledger.SupportsAudit() || (err == nil && s.endsLeadership(a.req)) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limits.LeaderWaitTimeout)
@@ -143,7 +143,9 @@ func (s *Server) toAudit(ctx context.Context, a *auditedCall, answer any, outcom
 		Request: requestJSON(a.req, answer),
 		BasedOn: a.basedOn, Outcome: outcome,
 	}}
-	if m.Pair, m.PairName = a.pair, a.pairName; m.Pair == "" { // the call may have created the pair
+	m.Pair = a.pair
+	m.PairName = a.pairName
+	if m.Pair == "" { // the call may have created the pair
 		m.Pair, m.PairName, _ = s.subjectOf(a.req)
 	}
 	return m

@@ -64,7 +64,8 @@ func connectionPeer(ctx context.Context) backend.Caller {
 		c.Address = p.Addr.String()
 	}
 	if info, ok := p.AuthInfo.(identity.Info); ok {
-		c.Identity, c.Authenticated = info.Peer, true
+		c.Identity = info.Peer
+		c.Authenticated = true
 		if chain := info.TLS.PeerCertificates; len(chain) > 0 {
 			c.Cert = chain[0]
 		}
@@ -92,7 +93,8 @@ func (s *Server) identifyCaller(ctx context.Context) (backend.Caller, *pair.Refu
 	}
 	c.Cert = nil
 	if values[0] == anonymousCaller {
-		c.Identity, c.Forwarded = identity.Identity{}, true
+		c.Identity = identity.Identity{}
+		c.Forwarded = true
 		return c, nil
 	}
 	u, err := url.Parse(values[0])
@@ -106,7 +108,8 @@ func (s *Server) identifyCaller(ctx context.Context) (backend.Caller, *pair.Refu
 	if who.Witness != c.Identity.Witness {
 		return c, apierr.BadRequest("", "%v forwarded a call from %v, which belongs to another witness", c.Identity, who)
 	}
-	c.Identity, c.Forwarded = who, true
+	c.Identity = who
+	c.Forwarded = true
 	return c, nil
 }
 
@@ -183,7 +186,8 @@ func setByField(c backend.Caller, m proto.Message) {
 	if field == nil || field.Kind() != protoreflect.StringKind {
 		return
 	}
-	name, claimed := c.Identity.Name, m.ProtoReflect().Get(field).String()
+	name := c.Identity.Name
+	claimed := m.ProtoReflect().Get(field).String()
 	if claimed != "" && claimed != name {
 		name += " for " + claimed
 	}

@@ -55,9 +55,11 @@ func (s *Server) newPeerServer(kind identity.Kind) *peerServer {
 	a := limitsFor(kind)
 	ping := keepaliveParams()
 	if kind == identity.Host { // there are thousands, mostly idle standby connections
-		ping.Time, ping.Timeout = limits.HostPingInterval, limits.KeepaliveInterval
+		ping.Time = limits.HostPingInterval
+		ping.Timeout = limits.KeepaliveInterval
 	}
-	ping.MaxConnectionAge, ping.MaxConnectionAgeGrace = a.age, limits.LeaderWaitTimeout
+	ping.MaxConnectionAge = a.age
+	ping.MaxConnectionAgeGrace = limits.LeaderWaitTimeout
 	p := &peerServer{conns: make(chan net.Conn), closing: make(chan struct{})}
 	options := []grpc.ServerOption{grpc.Creds(connlimit.ServerCredentials()), grpc.MaxRecvMsgSize(a.message),
 		grpc.MaxConcurrentStreams(a.calls), grpc.KeepaliveParams(ping)}

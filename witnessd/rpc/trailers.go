@@ -37,7 +37,8 @@ func addTrailersStream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, 
 
 // refusalTrailers returns nothing for an error that is not a refusal.
 func refusalTrailers(err error) metadata.MD {
-	info, trailers := apierr.InfoOf(err), metadata.MD{}
+	info := apierr.InfoOf(err)
+	trailers := metadata.MD{}
 	for key, value := range map[string]string{reasonTrailer: info.GetReason(), remedyTrailer: info.GetMetadata()["do"]} {
 		if value != "" {
 			trailers.Set(key, percentEncode(value))

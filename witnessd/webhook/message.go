@@ -64,7 +64,8 @@ type missedData struct {
 // newEventMessage builds an event's message. The id is the same on every node and attempt. It includes the event's
 // time, because sequence numbers are reused after a restore.
 func newEventMessage(e ledger.Event) message {
-	f, kindName := e.Fact, ""
+	f := e.Fact
+	kindName := ""
 	if kind := f.ProcedureKind; kind != 0 {
 		kindName = witnessv1.ProcedureKind(kind).String()
 	}

@@ -146,7 +146,8 @@ func (w *worker) logFailure(ctx context.Context, m message, f *failure, failures
 func (w *worker) setCursor(at uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.cursor, w.saved = at, at
+	w.cursor = at
+	w.saved = at
 }
 
 // advanceCursor moves the cursor past an event.

@@ -110,7 +110,8 @@ func (c Clones) May(why string) error {
 
 // Begin records the start of a clone. Call ended with the result of the copy.
 func (c Clones) Begin(why string) (ended func(error)) {
-	began, was := clock.Now(), c.readHistory()
+	began := clock.Now()
+	was := c.readHistory()
 	n := cloneHistory{
 		Primary: c.Primary, Why: why, Count: was.Count + 1, Began: began, Ended: began, Repaired: was.Repaired,
 	}
@@ -135,7 +136,8 @@ func (c Clones) describeFailure(err error) error {
 // recordRepair notes that a complete clone has used up its incident's one attempt.
 func (c Clones) recordRepair() {
 	if n := c.readHistory(); c.IsRepair {
-		n.Primary, n.Repaired = c.Primary, clock.Now()
+		n.Primary = c.Primary
+		n.Repaired = clock.Now()
 		c.writeHistory(n)
 	}
 }

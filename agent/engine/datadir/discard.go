@@ -43,7 +43,7 @@ const (
 
 // Decide returns the verdict, or an error that wraps [engine.ErrKeepsCommits] if the copy must stay as it is.
 func Decide(peer engine.Peer, e Evidence) (Verdict, error) {
-	protected := lineage.WouldDiscard(e.Own, e.Primary, peer.Keep...) || peer.Joined && e.Primary.Lacks(e.Received)
+	protected := lineage.WouldDiscard(e.Own, e.Primary, peer.Keep...) || (peer.Joined && e.Primary.Lacks(e.Received))
 	switch {
 	case e.NoUniqueCommits:
 		return Delete, nil

@@ -51,7 +51,8 @@ func (c Clones) Replace(ctx context.Context, why string, s Source) error {
 		return err
 	}
 	c.Log.InfoContext(ctx, "clone begins", slog.String("primary", c.Primary), slog.String("why", why))
-	dir, whole := c.Dir+CloningSuffix, c.Dir+ClonedSuffix
+	dir := c.Dir + CloningSuffix
+	whole := c.Dir + ClonedSuffix
 	if err := errors.Join(s.Remove(dir), s.Remove(whole)); err != nil {
 		return fmt.Errorf("remove an earlier clone: %w", err)
 	}

@@ -81,7 +81,9 @@ func (s SavedStore) Extract(peer engine.Peer, to string, fill func(dir string) (
 	return nil
 }
 
-func (s SavedStore) fillEmptyDir(dir string, fill func(dir string) (SavedDescription, error)) (SavedDescription, error) {
+func (s SavedStore) fillEmptyDir(
+	dir string, fill func(dir string) (SavedDescription, error),
+) (SavedDescription, error) {
 	if err := os.RemoveAll(dir); err != nil {
 		return SavedDescription{}, err
 	}
@@ -122,8 +124,8 @@ func SavedDraft(peer engine.Peer, d engine.Divergence) {
 // WithdrawSaved tells the agent that nothing is left to report.
 func WithdrawSaved(peer engine.Peer) { SavedDraft(peer, engine.Divergence{}) }
 
-// SavedReport replaces the draft with the final report, or withdraws it if there were no commits. A directory that had to be
-// saved all the same counts as unproved; see [engine.Peer.OnSaving].
+// SavedReport replaces the draft with the final report, or withdraws it if there were no commits. A directory that had
+// to be saved all the same counts as unproved; see [engine.Peer.OnSaving].
 func SavedReport(peer engine.Peer, d engine.Divergence) {
 	switch {
 	case d.Commits == 0 && peer.OnSaving != nil:

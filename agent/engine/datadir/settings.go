@@ -30,7 +30,8 @@ var logSetting = regexp.MustCompile(`^(log_|logging_|syslog_|general_log|slow_qu
 
 // NoteStart notes the settings of a server that is about to start. file keeps those that have worked; "" keeps none.
 func (s *StartSettings) NoteStart(file string, settings map[string]string) {
-	s.file, s.unproved = file, map[string]string{}
+	s.file = file
+	s.unproved = map[string]string{}
 	for name, value := range settings {
 		if !logSetting.MatchString(name) {
 			s.unproved[name] = hostdiff.Fingerprint(name, []byte(value)) // A value may be a secret.
@@ -41,7 +42,8 @@ func (s *StartSettings) NoteStart(file string, settings map[string]string) {
 // RecordSuccess records that the server has worked. Only the first call after a start touches the disk.
 func (s *StartSettings) RecordSuccess(log *slog.Logger) {
 	proved := s.unproved
-	if s.unproved = nil; proved == nil || s.file == "" {
+	s.unproved = nil
+	if proved == nil || s.file == "" {
 		return
 	}
 	text, err := json.Marshal(proved)

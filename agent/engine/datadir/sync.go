@@ -14,7 +14,7 @@ import (
 // SyncTree flushes a directory and all files and directories below it to disk. It skips symlinks and special files.
 func SyncTree(dir string) error {
 	return filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.IsDir() && !entry.Type().IsRegular() {
+		if err != nil || (!entry.IsDir() && !entry.Type().IsRegular()) {
 			return err
 		}
 		f, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)

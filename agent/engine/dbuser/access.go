@@ -29,12 +29,14 @@ func (u User) FindInaccessible(ctx context.Context, dir string, skip func(rel st
 		if errors.Is(err, fs.ErrNotExist) && entry != nil {
 			return nil // The server has just deleted it.
 		}
-		if err != nil || !entry.IsDir() && !entry.Type().IsRegular() {
+		if err != nil || (!entry.IsDir() && !entry.Type().IsRegular()) {
 			return err
 		}
-		read, prune := uint32(unix.R_OK), error(nil)
+		read := uint32(unix.R_OK)
+		prune := error(nil)
 		if entry.IsDir() {
-			read, prune = unix.R_OK|unix.X_OK, fs.SkipDir
+			read = unix.R_OK | unix.X_OK
+			prune = fs.SkipDir
 		}
 		if rel, _ := filepath.Rel(dir, path); skip != nil && skip(rel) {
 			return prune
@@ -43,7 +45,8 @@ func (u User) FindInaccessible(ctx context.Context, dir string, skip func(rel st
 			return ctx.Err()
 		}
 		readable := access(path, read) == nil
-		if counts[readable]++; counts[readable] <= maxInaccessible {
+		counts[readable]++
+		if counts[readable] <= maxInaccessible {
 			found = append(found, Inaccessible{Path: filepath.Clean(path), Readable: readable})
 		}
 		if !readable {
@@ -60,7 +63,7 @@ func access(name string, mode uint32) error {
 	// Not Faccessat, which replaces the kernel's EPERM for an immutable file with a guess from the file's mode.
 	err := unix.Faccessat2(unix.AT_FDCWD, name, mode, unix.AT_EACCESS)
 	if errors.Is(err, unix.ENOSYS) ||
-		errors.Is(err, unix.EPERM) && errors.Is(unix.Faccessat2(unix.AT_FDCWD, "/", unix.F_OK, 0), unix.EPERM) {
+		(errors.Is(err, unix.EPERM) && errors.Is(unix.Faccessat2(unix.AT_FDCWD, "/", unix.F_OK, 0), unix.EPERM)) {
 		return unix.Faccessat(unix.AT_FDCWD, name, mode, unix.AT_EACCESS) // Before Linux 5.8, or under seccomp.
 	}
 	return err

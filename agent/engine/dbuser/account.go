@@ -66,7 +66,8 @@ func GroupIDs(u *user.User) ([]string, error) {
 func run(program string, args ...string) (string, error) {
 	var out bytes.Buffer
 	cmd := exec.Command(program, args...)
-	cmd.Stdout, cmd.WaitDelay = &out, time.Second
+	cmd.Stdout = &out
+	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil {
 		return "", err
 	}

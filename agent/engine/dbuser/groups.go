@@ -21,7 +21,8 @@ type lateCredential struct {
 
 // loadGroups sets u.Credential. If listAll is slow, it continues in the background, and listLocal serves meanwhile.
 func (u *User) loadGroups(listAll, listLocal func() ([]string, error)) (err error) {
-	uid, gid := uint32(u.UID), uint32(u.GID)
+	uid := uint32(u.UID)
+	gid := uint32(u.GID)
 	build := func(list func() ([]string, error)) (*syscall.Credential, error) {
 		groups, err := list()
 		c := &syscall.Credential{Uid: uid, Gid: gid}
@@ -39,7 +40,8 @@ func (u *User) loadGroups(listAll, listLocal func() ([]string, error)) (err erro
 	}()
 	select {
 	case <-all.done:
-		u.Credential, err = all.credential, all.err
+		u.Credential = all.credential
+		err = all.err
 	case <-time.After(groupsTimeout):
 		u.late = all
 		u.Credential, err = build(listLocal)

@@ -89,7 +89,8 @@ func followLinks(name string) (target string, owners []int, err error) {
 		if dir, _ := filepath.Split(name); !filepath.IsAbs(next) {
 			next = dir + next // Join would resolve ".." without regard to links.
 		}
-		name, owners = next, append(owners, uid)
+		name = next
+		owners = append(owners, uid)
 	}
 	return "", nil, unix.ELOOP
 }

@@ -91,5 +91,5 @@ func splitAddress(address string) (host string, err error) {
 
 func isWildcard(host string) bool {
 	ip := net.ParseIP(host)
-	return host == "" || ip != nil && ip.IsUnspecified()
+	return host == "" || (ip != nil && ip.IsUnspecified())
 }

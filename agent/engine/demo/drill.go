@@ -45,7 +45,8 @@ func (c *drillClient) sendRequest(
 	ctx context.Context, question string, ends func(string) bool,
 ) (answer []string, err error) {
 	if c.conn == nil {
-		if c.conn, err = (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", c.address); err != nil {
+		c.conn, err = (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", c.address)
+		if err != nil {
 			c.conn = nil
 			return nil, err
 		}

@@ -112,7 +112,7 @@ func (e *Engine) findProcess() (*serverRun, error) {
 		e.mu.Lock()
 		known := e.runningLocked()
 		e.mu.Unlock()
-		if pid == 0 || known != nil && known.PID == pid {
+		if pid == 0 || (known != nil && known.PID == pid) {
 			return known, nil // a process that just started may not be listening yet
 		}
 		p, err := openProcess(pid)
@@ -188,7 +188,9 @@ func (e *Engine) start(ctx context.Context) (*serverRun, error) {
 	}
 	defer out.Close()
 	cmd := exec.Command(e.program, "--dir", e.cfg.DataDir, "--listen", e.cfg.Listen)
-	cmd.Stdout, cmd.Stderr, cmd.Dir = out, out, "/"
+	cmd.Stdout = out
+	cmd.Stderr = out
+	cmd.Dir = "/"
 	// demodb must not inherit systemd's variables for the agent (NOTIFY_SOCKET, WATCHDOG_USEC).
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TZ=" + os.Getenv("TZ")}
 	detachProcess(cmd)

@@ -19,7 +19,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	if err == nil && p != nil {
 		st, err = e.queryStatus(ctx, p)
 	}
-	if err == nil && p == nil || errors.Is(err, errGone) {
+	if (err == nil && p == nil) || errors.Is(err, errGone) {
 		p = nil
 		if st, err = inspectData(e.cfg.DataDir); errors.Is(err, engine.ErrForeign) {
 			foreign.NotPromotable = err.Error()
@@ -44,9 +44,11 @@ func stateOf(p *serverRun, st kv.Status) engine.State {
 	if p == nil {
 		return s
 	}
-	s.Running, s.Run = true, p.ID
+	s.Running = true
+	s.Run = p.ID
 	if !st.Primary {
-		s.Role, s.Following = engine.RoleMirror, st.Upstream.Follows
+		s.Role = engine.RoleMirror
+		s.Following = st.Upstream.Follows
 		s.Replayed = engine.Position{Timeline: st.Timeline, Offset: uint64(st.End - st.Unapplied)}
 		s.Async = st.Upstream.Async
 		if st.Upstream.Address != "" && !s.Following {
@@ -54,7 +56,8 @@ func stateOf(p *serverRun, st kv.Status) engine.State {
 		}
 		return s
 	}
-	s.Role, s.Commits = engine.RolePrimary, engine.CommitsAlone
+	s.Role = engine.RolePrimary
+	s.Commits = engine.CommitsAlone
 	if st.Held {
 		s.Commits = engine.CommitsHeld
 	}

@@ -54,7 +54,7 @@ func readProcess(pid int) (id string, zombie bool, err error) {
 // hasExited is false if the state is unknown.
 func (r *serverRun) hasExited() bool {
 	id, zombie, err := readProcess(r.PID)
-	return errors.Is(err, syscall.ESRCH) || err == nil && (zombie || id != r.ID)
+	return errors.Is(err, syscall.ESRCH) || (err == nil && (zombie || id != r.ID))
 }
 
 func (r *serverRun) Send(signal syscall.Signal) error {
@@ -83,7 +83,8 @@ func newWatcher() (*watcher, error) { return &watcher{Exits: make(chan engine.Ex
 func (w *watcher) Watch(r *serverRun, inspect func(how string) (ending string, stopped bool), after func()) {
 	w.polling.Go(func() {
 		for !r.hasExited() {
-			if time.Sleep(pollInterval); w.closed.Load() {
+			time.Sleep(pollInterval)
+			if w.closed.Load() {
 				return
 			}
 		}

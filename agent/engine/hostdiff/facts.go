@@ -37,7 +37,7 @@ type Setting struct {
 }
 
 func (s Setting) equal(other Setting) bool {
-	return s.Value == other.Value || s.Alias != "" && s.Alias == other.Alias
+	return s.Value == other.Value || (s.Alias != "" && s.Alias == other.Alias)
 }
 
 // Item is a library, plugin, key or other file.

@@ -70,7 +70,7 @@ func (p Policy) ruleFor(name string) Rule {
 func (r Rule) permits(mirror string) bool {
 	n, err := strconv.ParseFloat(mirror, 64)
 	withinBounds := r.most > 0 && err == nil && r.least <= n && n <= r.most
-	return r.free || withinBounds || r.zero && mirror == "0"
+	return r.free || withinBounds || (r.zero && mirror == "0")
 }
 
 // Matches reports whether a name is among the patterns, in which * stands for any text. Case does not matter.

@@ -59,7 +59,8 @@ func describeValues(name, primary string, want Setting, mirror string, have Sett
 
 // dropCommon shortens a long list, such as optimizer_switch, to the elements that the other list lacks.
 func dropCommon(list, other string) string {
-	all, others := strings.Split(list, ","), strings.Split(other, ",")
+	all := strings.Split(list, ",")
+	others := strings.Split(other, ",")
 	own := slices.DeleteFunc(slices.Clone(all), func(element string) bool { return slices.Contains(others, element) })
 	if len(own) == len(all) {
 		return list

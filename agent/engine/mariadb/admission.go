@@ -64,11 +64,13 @@ func (e *Engine) recordPartner(host, mirror string) error {
 		if n.Partner != host && (n.Partner != "" || len(t.Hosts) > 0) {
 			n.Dedicated = true
 		}
-		if n.Partner = host; mirror == "" || strings.HasSuffix(mirror, "=") { // The instance may be unknown.
+		n.Partner = host
+		if mirror == "" || strings.HasSuffix(mirror, "=") { // The instance may be unknown.
 			return
 		}
-		n.Dedicated = n.Dedicated || n.Mirror != "" && n.Mirror != mirror
-		if n.Mirror = mirror; t.Primary == t.Self {
+		n.Dedicated = n.Dedicated || (n.Mirror != "" && n.Mirror != mirror)
+		n.Mirror = mirror
+		if t.Primary == t.Self {
 			n.Epoch = t.Epoch
 		}
 	})
@@ -128,7 +130,8 @@ func (e *Engine) updateAccounts(ctx context.Context, r *process.Run, s *sqlconn.
 // readAccounts fills in c. A clone inherits the accounts without the metadata, so they too can require dedicated ones.
 func (e *Engine) readAccounts(ctx context.Context, c *accountChange) (err error) {
 	c.dedicated, c.password = e.inst.ReadMeta().Dedicated, e.Password("")
-	if c.logins, err = c.session.Logins(ctx, c.Shared, c.password); err != nil {
+	c.logins, err = c.session.Logins(ctx, c.Shared, c.password)
+	if err != nil {
 		return err
 	}
 	if c.dedicated || !c.streams(c.Replica()) || c.streams(c.Shared) {
@@ -148,7 +151,7 @@ func (c *accountChange) isMirrorPending() bool { return c.logins != nil && !c.st
 
 // isExcluded reports whether a former mirror may be configured with this account.
 func (c *accountChange) isExcluded(user string) bool {
-	return user == c.Shared && c.dedicated || c.IsDedicated(user) && user != c.Mirror()
+	return (user == c.Shared && c.dedicated) || (c.IsDedicated(user) && user != c.Mirror())
 }
 
 // excludeFormerMirrorsLocked revokes their privilege and terminates their sessions, which would keep it.
@@ -204,7 +207,7 @@ func (c *accountChange) grantStreaming(ctx context.Context, user string) error {
 		if i := slices.IndexFunc(c.logins, func(o sqlconn.Login) bool { return o.User == user && o.Host == l.Host }); i >= 0 {
 			l = c.logins[i]
 		}
-		if model.User != c.Shared || l.Streams && l.Current && l.Open {
+		if model.User != c.Shared || (l.Streams && l.Current && l.Open) {
 			continue
 		}
 		if err := c.session.GrantStreaming(ctx, l, c.Shared, c.password); err != nil {
@@ -217,13 +220,14 @@ func (c *accountChange) grantStreaming(ctx context.Context, user string) error {
 // startAdmission updates a primary's accounts in the background, if that is due. It changes nothing before this agent
 // has promoted the run, because the host may no longer be the primary.
 func (e *Engine) startAdmission(ctx context.Context, r *process.Run) {
-	if e.promoted.Load() != r || !e.hasReplicas() && !e.inst.ReadMeta().Dedicated {
+	if e.promoted.Load() != r || (!e.hasReplicas() && !e.inst.ReadMeta().Dedicated) {
 		return
 	}
-	a, subject := &e.admission, fmt.Sprint(r.ID, e.currentTopology().Epoch, e.accounts())
+	a := &e.admission
+	subject := fmt.Sprint(r.ID, e.currentTopology().Epoch, e.accounts())
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.underway || subject == a.subject && clock.Now().Before(a.next) {
+	if a.underway || (subject == a.subject && clock.Now().Before(a.next)) {
 		return
 	}
 	a.underway = e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
@@ -242,7 +246,8 @@ func (e *Engine) startAdmission(ctx context.Context, r *process.Run) {
 // observeAdmission keeps a primary's accounts up to date, and reports whether replicas can connect.
 func (e *Engine) observeAdmission(ctx context.Context, r *process.Run, state *engine.State) {
 	e.startAdmission(ctx, r)
-	a, replicas := &e.admission, e.hasReplicas()
+	a := &e.admission
+	replicas := e.hasReplicas()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	state.ReplicasWait = replicas && a.open != r.ID

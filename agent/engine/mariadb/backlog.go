@@ -45,9 +45,11 @@ type backlog struct {
 // applier.
 func (b *backlog) update(left int64, applied uint64, locked bool, at time.Time) {
 	if applied != b.applied || left <= 0 || locked || b.progress.IsZero() {
-		b.applied, b.progress = applied, at
+		b.applied = applied
+		b.progress = at
 	}
-	done, window := int64(applied)-int64(b.startApplied), at.Sub(b.start)
+	done := int64(applied) - int64(b.startApplied)
+	window := at.Sub(b.start)
 	switch {
 	case locked || b.startLeft <= 0 || done < 0:
 	case done == 0 || window < time.Second:
@@ -55,7 +57,9 @@ func (b *backlog) update(left int64, applied uint64, locked bool, at time.Time) 
 	case done <= b.startLeft && left > 0: // Otherwise the applier may have been idle for a part of the window.
 		b.rate = float64(done) / window.Seconds()
 	}
-	b.start, b.startApplied, b.startLeft = at, applied, left
+	b.start = at
+	b.startApplied = applied
+	b.startLeft = left
 }
 
 // stalledFor returns how long the applier has worked without committing.
@@ -82,8 +86,10 @@ func (b *backlog) estimate(left, bytes int64, at time.Time) time.Duration {
 func (e *Engine) observeBacklog(
 	ctx context.Context, r *process.Run, at sqlconn.ReplicaStatus, state *engine.State,
 ) error {
-	b, t := &e.backlog, clock.Now()
-	left, applied := int64(state.Position.Offset)-int64(state.Replayed.Offset), state.Replayed.Offset
+	b := &e.backlog
+	t := clock.Now()
+	left := int64(state.Position.Offset) - int64(state.Replayed.Offset)
+	applied := state.Replayed.Offset
 	delayed := at.Replica && at.Delay > 0
 	locked := delayed // A promotion ends this wait too.
 	if !delayed && left > 0 && applied == b.applied {

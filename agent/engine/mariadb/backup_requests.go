@@ -128,8 +128,9 @@ func (e *Engine) serveBackupRequests(ctx context.Context, r *process.Run) error 
 
 // startBackup starts a transfer, unless the request was served or comes from a host outside the pair.
 func (e *Engine) startBackup(ctx context.Context, r *process.Run, wanted backup.Request) {
-	mirror, hosts := e.currentMirror().Address, e.currentTopology().Hosts
-	toMirror := mirror == wanted.Address || mirror == "" && len(hosts) == 0
+	mirror := e.currentMirror().Address
+	hosts := e.currentTopology().Hosts
+	toMirror := mirror == wanted.Address || (mirror == "" && len(hosts) == 0)
 	log := e.log.With(slog.String("address", wanted.Address))
 	if !toMirror && !slices.ContainsFunc(hosts, func(h engine.Host) bool { return h.ServiceAddress == wanted.Address }) {
 		if e.backups.markRequest(wanted.Secret, requestIgnored) {
@@ -143,7 +144,8 @@ func (e *Engine) startBackup(ctx context.Context, r *process.Run, wanted backup.
 	e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
-		began, t := clock.Now(), &transfer{toMirror: toMirror, cancel: cancel}
+		began := clock.Now()
+		t := &transfer{toMirror: toMirror, cancel: cancel}
 		defer e.backups.addTransfer(t)()
 		log.InfoContext(ctx, "sending a backup")
 		if err := e.streamBackup(ctx, wanted, t); err != nil {
@@ -163,7 +165,8 @@ func (e *Engine) observeBackups(
 	if len(transfers) == 0 {
 		return nil
 	}
-	locked, timeout := slices.ContainsFunc(all, sqlconn.Row.WaitsForBackup), transferStallTimeout
+	locked := slices.ContainsFunc(all, sqlconn.Row.WaitsForBackup)
+	timeout := transferStallTimeout
 	if locked {
 		timeout = lockedStallTimeout
 	}

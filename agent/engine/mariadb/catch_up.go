@@ -78,7 +78,9 @@ func (e *Engine) adaptRelaySync(ctx context.Context, r *process.Run, at sqlconn.
 	}
 	acknowledged := c.run == r.ID && acks != c.acks
 	received := at.ReadTo != c.readTo
-	c.run, c.readTo, c.acks = r.ID, at.ReadTo, acks
+	c.run = r.ID
+	c.readTo = at.ReadTo
+	c.acks = acks
 	switch {
 	case settings.CatchingUp && acknowledged:
 		return e.inst.WithSession(ctx, e.endCatchUp)
@@ -148,7 +150,8 @@ func (e *Engine) relaxRelaySync(ctx context.Context, r *process.Run, s *sqlconn.
 		// A promotion that begins later clears the record. On a primary it would outlast a reboot.
 		isStandby = !e.promoting.Load() && e.promoted.Load() != r
 		if isStandby {
-			n.Boot, n.CatchingUp = boot, true
+			n.Boot = boot
+			n.CatchingUp = true
 		}
 	})
 	if err != nil || !isStandby {

@@ -39,7 +39,8 @@ func (e *Engine) ListSessions(ctx context.Context) ([]engine.ClientSession, erro
 			continue
 		}
 		s := engine.ClientSession{ID: row["id"], Name: row.ClientName()}
-		if s.Busy = open[s.ID] != "" || row["command"] != "Sleep"; s.Busy {
+		s.Busy = open[s.ID] != "" || row["command"] != "Sleep"
+		if s.Busy {
 			s.Age, _ = time.ParseDuration(cmp.Or(open[s.ID], row["time"]) + "s") // A new session has no time yet.
 		}
 		sessions = append(sessions, s)

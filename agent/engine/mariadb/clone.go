@@ -105,7 +105,8 @@ func (f *rejoin) stopForClone(ctx context.Context) error {
 
 func (f *rejoin) copyPrimary(ctx context.Context, dir string) (err error) {
 	f.aside, f.layout.FileMode = f.siblingDirs().AsideName(), f.inst.FileMode()
-	if f.staged, err = f.layout.NewClone(dir, f.aside); err == nil {
+	f.staged, err = f.layout.NewClone(dir, f.aside)
+	if err == nil {
 		err = f.receiveBackup(ctx, dir)
 	}
 	if err != nil {
@@ -134,7 +135,8 @@ func (f *rejoin) checkClone(ctx context.Context, why string) (err error) {
 	if data, _ := f.inst.DataState(); data == engine.DataPresent && !f.cfg.Rejoin.AllowClone && !f.reclone {
 		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or copy the data manually", engine.ErrNeedsClone, why)
 	}
-	if f.layout, err = f.inst.ReadLayout(ctx); err != nil {
+	f.layout, err = f.inst.ReadLayout(ctx)
+	if err != nil {
 		return err
 	}
 	if err = f.inst.CheckCloneTarget(f.layout); errors.Is(err, instance.ErrMountMoves) {
@@ -168,7 +170,8 @@ func (f *rejoin) prepareBackup(ctx context.Context, dir string) error {
 	}
 	defer instance.KillWithAgent(cmd)()
 	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &output, &output
+	cmd.Stdout = &output
+	cmd.Stderr = &output
 	if err := proc.RunAtNormalPriority(cmd); err != nil {
 		return fmt.Errorf("prepare the backup: %w: %s", err, instance.LastLines(output.String()))
 	}
@@ -237,7 +240,8 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 	if err := f.moveOutdatedExport(); err != nil {
 		return fmt.Errorf("move the export of an earlier rejoin out of %s: %w", f.cfg.DataDir, err)
 	}
-	logs, aside := f.layout.ExternalLogs(), cmp.Or(f.aside, f.siblingDirs().AsideName())
+	logs := f.layout.ExternalLogs()
+	aside := cmp.Or(f.aside, f.siblingDirs().AsideName())
 	if data, _ := f.inst.DataState(); data == engine.DataEmpty || data == engine.DataIncomplete {
 		if empty, err := filesys.EmptyDir(f.cfg.DataDir); err != nil || !empty {
 			if err := datadir.Rename(f.cfg.DataDir, aside); err != nil {
@@ -319,7 +323,7 @@ func (e *Engine) installExternal(ctx context.Context, obsolete []string) error {
 func (f *rejoin) exportExternalLogs(ctx context.Context, u unique, s summary) (string, error) {
 	was := f.withLogPaths(f.cfg.DataDir)
 	isExternal := func(log string) bool { return log != "" && !filesys.IsWithin(f.cfg.DataDir, log) }
-	if !s.onlyCopy() || !isExternal(was.Binlog) && !isExternal(was.Relay) {
+	if !s.onlyCopy() || (!isExternal(was.Binlog) && !isExternal(was.Relay)) {
 		return "", nil
 	}
 	// The originals stay for now, so the draft does too. The export is temporary, and needs no summary.

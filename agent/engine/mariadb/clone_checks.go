@@ -34,13 +34,14 @@ const (
 
 // cloneWarnings reports why this host could not send or receive a clone. Its own tables stand for the primary's.
 func (e *Engine) cloneWarnings(ctx context.Context, s *sqlconn.Session) []engine.Warning {
-	n, began := &e.notices, clock.Now()
+	n := &e.notices
+	began := clock.Now()
 	l, err := e.inst.ReadLayout(ctx)
 	if err != nil || began.Before(n.nextCloneCheck) { // startWarnings reports the error.
 		return n.clone
 	}
 	err = e.inst.CheckCloneSource(ctx, s, l)
-	if err != nil && ctx.Err() != nil || errors.Is(err, sqlconn.ErrNotReady) {
+	if (err != nil && ctx.Err() != nil) || errors.Is(err, sqlconn.ErrNotReady) {
 		return n.clone // A timeout or a lost session is no finding, and would stay until the next check.
 	}
 	n.clone = nil

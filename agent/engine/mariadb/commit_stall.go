@@ -38,7 +38,8 @@ type commitStall struct {
 }
 
 func (s *commitStall) reset(status sqlconn.SemiSyncStatus, stuck bool) {
-	s.acknowledged, s.since = status.Acknowledged, time.Time{}
+	s.acknowledged = status.Acknowledged
+	s.since = time.Time{}
 	s.stuck.Store(stuck)
 }
 

@@ -112,7 +112,8 @@ func (e *Engine) readPrimaryCatalog(ctx context.Context, wanted catalog.Request)
 
 // startCheck starts the check if it is needed and not running, and returns its status.
 func (e *Engine) startCheck(ctx context.Context, r *process.Run) (status checkStatus, needed bool) {
-	c, peer := &e.copyCheck, e.currentPeer()
+	c := &e.copyCheck
+	peer := e.currentPeer()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !e.inst.ReadMeta().Unchecked {
@@ -149,14 +150,17 @@ func (c *copyCheck) cancel() {
 }
 
 func (c *copyCheck) resetLocked(subject checkSubject) {
-	c.subject, c.status, c.keys = subject, checkStatus{}, keyFinding{}
+	c.subject = subject
+	c.status = checkStatus{}
+	c.keys = keyFinding{}
 }
 
 // awaitKeys waits until a running check has read every table once, and reports whether an encrypted one was unreadable.
 func (c *copyCheck) awaitKeys(ctx context.Context) (mayLack bool, err error) {
 	for {
 		c.mu.Lock()
-		r, keys := c.subject.run, c.keys
+		r := c.subject.run
+		keys := c.keys
 		c.mu.Unlock()
 		if r == nil || !r.Alive() || keys.isKnown {
 			return keys.mayLack, nil
@@ -178,7 +182,8 @@ func (c *copyCheck) update(subject checkSubject, change func()) {
 
 // runCheck runs rounds until the copy has passed. It goes on after a failure, because an operator may fix the copy.
 func (e *Engine) runCheck(ctx context.Context, subject checkSubject) {
-	c, comparison := &e.copyCheck, catalog.Comparison{MayDiffer: subject.mayDiffer}
+	c := &e.copyCheck
+	comparison := catalog.Comparison{MayDiffer: subject.mayDiffer}
 	var status checkStatus
 	for localErrors := 0; ; {
 		began := clock.Now()
@@ -201,9 +206,11 @@ func (e *Engine) runCheck(ctx context.Context, subject checkSubject) {
 		case errOwn != nil:
 			status.delay = errOwn
 		case oldPartner && len(unreadable) > 0: // They may be as unreadable on the primary.
-			status.delay, pause = errors.New(engine.JoinFew(unreadable)), max(pause, oldPartnerInterval)
+			status.delay = errors.New(engine.JoinFew(unreadable))
+			pause = max(pause, oldPartnerInterval)
 		case oldPartner:
-			status, pause = checkStatus{deferred: true, delay: e.closeIncident(ctx)}, oldPartnerInterval
+			status = checkStatus{deferred: true, delay: e.closeIncident(ctx)}
+			pause = oldPartnerInterval
 		case errPrimary != nil:
 			status.delay = errPrimary
 		case !comparison.IsEqual():

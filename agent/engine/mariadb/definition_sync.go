@@ -53,7 +53,8 @@ func (e *Engine) syncDefinitions(ctx context.Context, r *process.Run, state *eng
 			began := clock.Now()
 			changed := e.inst.ListChangedDefinitions(since)
 			round := definitionRound{syncedUntil: since, took: clock.Since(began)}
-			if round.err = instance.SyncPaths(changed); round.err == nil {
+			round.err = instance.SyncPaths(changed)
+			if round.err == nil {
 				round.syncedUntil = began.Add(-fileTimeTolerance)
 			}
 			return round

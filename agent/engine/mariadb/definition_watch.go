@@ -54,7 +54,8 @@ func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) []engine.
 	if w.run != r {
 		*w = definitionWatch{run: r}
 	}
-	began, stamp := clock.Now(), e.stampDefinitions()
+	began := clock.Now()
+	stamp := e.stampDefinitions()
 	if stamp != w.stamp && !began.Before(w.nextReading) {
 		now, err := catalog.Source(e.readOwnCatalog).ReadAll(ctx, nil, false)
 		if err == nil {
@@ -67,7 +68,8 @@ func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) []engine.
 			}
 		}
 		took := clock.Since(began)
-		w.nextReading, w.lastTook = clock.Now().Add(watchPauseFactor*min(took, w.lastTook)), took
+		w.nextReading = clock.Now().Add(watchPauseFactor * min(took, w.lastTook))
+		w.lastTook = took
 	}
 	if len(w.comparison.Suspects()) > 0 {
 		_, _, _ = e.runRound(ctx, &w.comparison, true)

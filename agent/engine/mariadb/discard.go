@@ -278,7 +278,8 @@ func (f *rejoin) settleTail(ctx context.Context, first string, rolledBack bool) 
 			}
 		}
 		if f.tail.unacknowledged() && !rolledBack {
-			f.tail.Acknowledged, f.tail.CanceledWaits = true, -1
+			f.tail.Acknowledged = true
+			f.tail.CanceledWaits = -1
 			if err := f.replaceSummary(ctx, f.tail); err != nil {
 				return err
 			}

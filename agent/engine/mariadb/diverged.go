@@ -59,8 +59,10 @@ func (f *rejoin) saveUnique(ctx context.Context, u unique, verdict datadir.Verdi
 	earlier, _ := f.listSavedDirs() // Without the list, the transactions are saved again.
 	if n := len(earlier) - 1; was.Behind && n >= 0 && earlier[n].isTailOf(s) {
 		k := earlier[n]
-		s.Directory, s.Rows = k.path, k.Rows
-		s.Acknowledged, s.Replicated = s.Acknowledged || k.Acknowledged, s.Replicated && k.Replicated
+		s.Directory = k.path
+		s.Rows = k.Rows
+		s.Acknowledged = s.Acknowledged || k.Acknowledged
+		s.Replicated = s.Replicated && k.Replicated
 		return s, f.replaceSummary(ctx, s)
 	}
 	s, err := f.extract(ctx, u, s, func(s summary) datadir.SavedDescription { return s.forStore(s) })
@@ -129,7 +131,8 @@ func (f *rejoin) summarizeDataDir(dir string) (unique, summary) {
 	was := f.withLogPaths(dir)
 	u := f.findUnique(dir, f.replaced)
 	s := f.summarize(u, was, datadir.SaveAndWarn)
-	s.Acknowledged, s.Verified = s.onlyCopy(), f.replaced.accepted
+	s.Acknowledged = s.onlyCopy()
+	s.Verified = f.replaced.accepted
 	s.Replicated = f.replaced.aheadOfMirror && f.isReplicated(u, was)
 	return u, s
 }
@@ -153,7 +156,7 @@ func (f *rejoin) exportUnique(ctx context.Context, u unique, dir string, s *summ
 	if s.Transactions > 0 {
 		err = f.writeStatements(ctx, u, dir, s)
 	}
-	if ctx.Err() != nil || err == nil && u.incomplete == nil {
+	if ctx.Err() != nil || (err == nil && u.incomplete == nil) {
 		return context.Cause(ctx)
 	}
 	f.log.WarnContext(ctx, "saving whole log files", slog.Any("error", errors.Join(err, u.incomplete)))

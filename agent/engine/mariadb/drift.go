@@ -111,6 +111,7 @@ func (c *comparison) publish(own drift.Description) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.own, c.encoded = own, text
+	c.own = own
+	c.encoded = text
 	return nil
 }

@@ -61,7 +61,10 @@ func (c *drillClient) connect() error {
 		return err
 	}
 	cfg := mysql.NewConfig()
-	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = c.engine.cfg.ReplicationUser, password, "tcp", c.address
+	cfg.User = c.engine.cfg.ReplicationUser
+	cfg.Passwd = password
+	cfg.Net = "tcp"
+	cfg.Addr = c.address
 	cfg.DialFunc = (&net.Dialer{}).DialContext
 	if err := c.engine.inst.UseTLS(cfg); err != nil {
 		return err
@@ -93,7 +96,8 @@ func (c *drillClient) Rows(ctx context.Context) ([]int64, error) {
 	}
 	numbers := make([]int64, len(rows))
 	for i, found := range rows {
-		if numbers[i], err = strconv.ParseInt(found["n"], 10, 64); err != nil {
+		numbers[i], err = strconv.ParseInt(found["n"], 10, 64)
+		if err != nil {
 			return nil, fmt.Errorf("read row %d of %s: %w", i, c.table, err)
 		}
 	}

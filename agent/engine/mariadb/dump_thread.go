@@ -55,7 +55,8 @@ func (e *Engine) detectBinlogReset(
 		*w, before = dumpWatch{run: r.ID, recorded: clock.Now()}, e.readLogged(term)
 	}
 	// Check only the agent's GTID domain, because an administrator may delete others.
-	if w.logged = logged; logged[0].Sequence >= before[0].Sequence {
+	w.logged = logged
+	if logged[0].Sequence >= before[0].Sequence {
 		e.recordLogged(ctx, r, binlog.GTID{Server: term, Sequence: logged[0].Sequence})
 		return
 	}
@@ -105,10 +106,11 @@ func (e *Engine) dumpStuck(
 	ctx context.Context, r *process.Run, mirror sqlconn.ReplicaStatus, status sqlconn.SemiSyncStatus, all []sqlconn.Row,
 ) bool {
 	// A new connection starts with the full limit.
-	w, progress := &e.dump,
-		fmt.Sprint(mirror.ReadTo, status.Acknowledged, sqlconn.BinlogReadersIn(all, e.accounts()).Own)
+	w := &e.dump
+	progress := fmt.Sprint(mirror.ReadTo, status.Acknowledged, sqlconn.BinlogReadersIn(all, e.accounts()).Own)
 	if progress != w.progress || !slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror) || !mirror.Receiving {
-		w.progress, w.since = progress, clock.Now()
+		w.progress = progress
+		w.since = clock.Now()
 	}
 	if clock.Since(w.since) >= acknowledgmentDelay && mirror.Acknowledging && !mirror.Replica {
 		if err := e.repeatAcknowledgment(ctx, mirror); err != nil && ctx.Err() == nil {

@@ -134,7 +134,8 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	for _, s := range []**sqlconn.Session{
 		&e.adminConn, &e.pollConn, &e.probeConn, &e.healthConn, &e.checkConn, &e.killConn,
 	} {
-		if *s, err = e.inst.OpenLocal(); err != nil {
+		*s, err = e.inst.OpenLocal()
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -63,7 +63,7 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 	}
 	own, err := binlog.FindMissing(files, replicated)
 	purged := !replicated.HasAll(own.Before)
-	if err != nil || len(own.Transactions) == 0 && !purged {
+	if err != nil || (len(own.Transactions) == 0 && !purged) {
 		return err
 	}
 	// The replicated transactions stay in the tables, so only the errant ones need proof.
@@ -193,7 +193,8 @@ func (e *Engine) decodeBinlog(ctx context.Context, m binlog.Missing, out io.Writ
 		return err
 	}
 	var output strings.Builder
-	cmd.Stdout, cmd.Stderr = out, &output
+	cmd.Stdout = out
+	cmd.Stderr = &output
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%s: %w: %s", instance.BinlogProgram, err, instance.LastLines(output.String()))
 	}

@@ -36,7 +36,8 @@ func (f *rejoin) recordSourceFilter(ctx context.Context) error {
 	}
 	defer s.Close()
 	if f.peer.Async {
-		ctx, cancel = context.WithTimeoutCause(ctx, engine.ScaleTimeout(ctx, engine.ScaleTimeout(ctx, quickQueryTimeout)), errLogBusy)
+		ctx, cancel = context.WithTimeoutCause(ctx, engine.ScaleTimeout(ctx, engine.ScaleTimeout(ctx, quickQueryTimeout)),
+			errLogBusy)
 		defer cancel()
 	}
 	filters, err := s.BinlogFilters(ctx)
@@ -115,7 +116,8 @@ func (e *Engine) observeFilters(filters []string, state *engine.State) {
 	switch was := e.inst.ReadMeta(); {
 	case needsClone:
 		state.Following = false
-		w.Text, w.Remedy = "the mirror has run with "+was.Filtered+" and may lack acknowledged rows", "let it be cloned"
+		w.Text = "the mirror has run with " + was.Filtered + " and may lack acknowledged rows"
+		w.Remedy = "let it be cloned"
 	case len(filters) > 0:
 		w.Text = "the mirror acknowledges rows that it does not store: " + strings.Join(filters, ", ")
 	case was.SourceFilter != "":
@@ -260,7 +262,8 @@ func (e *Engine) withRestart(primary bool, w engine.Warning) engine.Warning {
 		w.Command = "witnessctl pair restart " + proc.ShellQuote(partner.Pair) + " --interrupt"
 	default:
 		w.Remedy += ", then stop this standby's server, which its agent starts again"
-		w.Command, w.CommandHost = e.shutdownCommand(), partner.Self
+		w.Command = e.shutdownCommand()
+		w.CommandHost = partner.Self
 	}
 	return w
 }

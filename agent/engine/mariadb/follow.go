@@ -238,7 +238,8 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 		return nil, fmt.Errorf("copy the end of the binlog before its rollback: %w", err)
 	}
 	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
-		n.Behind, n.Tail = true, cmp.Or(n.Tail, f.tail.Directory)
+		n.Behind = true
+		n.Tail = cmp.Or(n.Tail, f.tail.Directory)
 	}); err != nil {
 		return nil, err
 	}
@@ -313,7 +314,8 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	// The mirror acknowledges commits from here on, but a promotion would not apply them until its role is
 	// recorded.
 	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
-		n.Behind, n.Unchecked = n.Behind || n.Role != instance.WasMirror, true
+		n.Behind = n.Behind || n.Role != instance.WasMirror
+		n.Unchecked = true
 	}); err != nil {
 		return err
 	}
@@ -395,7 +397,7 @@ func (f *rejoin) cloneReason(ctx context.Context) (string, error) {
 // may fail before it has resent them.
 func (f *rejoin) keepReceived(ctx context.Context) error {
 	was, err := f.adminConn.ReplicaStatus(ctx)
-	if err != nil || !was.Configured && !f.hasRelayLog() {
+	if err != nil || (!was.Configured && !f.hasRelayLog()) {
 		return err
 	}
 	err = f.finishReplication(ctx)
@@ -451,7 +453,8 @@ const (
 func (f *rejoin) awaitCatchUp(ctx context.Context, r *process.Run) error {
 	mustApply := f.retrying || f.inst.ReadMeta().Fresh
 	proven := f.peer.Delay > 0 || !mustApply
-	deadline, before := clock.Now().Add(replicaConnectTimeout), int64(0)
+	deadline := clock.Now().Add(replicaConnectTimeout)
+	before := int64(0)
 	for {
 		at, err := f.adminConn.ReplicaStatus(ctx)
 		if err != nil {
@@ -492,7 +495,13 @@ func (f *rejoin) recordCaughtUp(ctx context.Context) error {
 		return err
 	}
 	return f.inst.UpdateMeta(func(n *instance.Meta) {
-		n.Role, n.Behind, n.Alone, n.Fresh, n.SystemID = instance.WasMirror, false, false, false, f.up.systemID
-		n.CanceledWaits, n.Stuck, n.Logged = 0, false, ""
+		n.Role = instance.WasMirror
+		n.Behind = false
+		n.Alone = false
+		n.Fresh = false
+		n.SystemID = f.up.systemID
+		n.CanceledWaits = 0
+		n.Stuck = false
+		n.Logged = ""
 	})
 }

@@ -58,7 +58,8 @@ func (e *Engine) newHandoverPlan() *supervisor.Plan[*handover] {
 			func(ctx context.Context, _ *handover) error { return e.inst.CloseGate(ctx) }),
 		supervisor.Required("mirror", func(context.Context, *handover) error { return e.mirror.checkFollows() },
 			func(ctx context.Context, h *handover) (err error) {
-				if h.mirror, err = e.inst.ConnectPartner(ctx, h.peer); err != nil {
+				h.mirror, err = e.inst.ConnectPartner(ctx, h.peer)
+				if err != nil {
 					return err
 				}
 				began := clock.Now()
@@ -75,7 +76,10 @@ func (e *Engine) newHandoverPlan() *supervisor.Plan[*handover] {
 		}, func(ctx context.Context, h *handover) error { return e.stopDrained(ctx, h.run) }),
 		// Everything is on disk, so nothing needs a rollback. Without the record, it rejoins like a crashed primary.
 		supervisor.Deferred("record_role", func(context.Context, *handover) error {
-			return e.inst.UpdateMeta(func(n *instance.Meta) { n.Role, n.Boot = instance.HandedOver, "" })
+			return e.inst.UpdateMeta(func(n *instance.Meta) {
+				n.Role = instance.HandedOver
+				n.Boot = ""
+			})
 		}),
 	)
 }
@@ -185,7 +189,8 @@ func (e *Engine) drain(ctx context.Context, h *handover) error {
 	if err != nil {
 		return err
 	}
-	if h.last, err = binlog.ParsePosition(found["position"]); err != nil {
+	h.last, err = binlog.ParsePosition(found["position"])
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, confirmTimeout, errors.New("timed out"))

@@ -87,14 +87,16 @@ const lockRemedy = "wait for the backup, or terminate its session"
 func (e *Engine) readLockHoldersLocked(ctx context.Context, r *process.Run) string {
 	h := &e.health
 	if since := clock.Since(h.holdersRead); since >= lockWarningDelay && !h.readsHolders {
-		if h.holdersRead = clock.Now(); since >= 2*lockWarningDelay {
+		h.holdersRead = clock.Now()
+		if since >= 2*lockWarningDelay {
 			h.lockHolders = "" // They held an earlier lock.
 		}
 		h.readsHolders = e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 			holders := e.describeLockHolders(ctx, e.healthConn, r) // Its commits wait for no lock.
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			h.lockHolders, h.readsHolders = holders, false
+			h.lockHolders = holders
+			h.readsHolders = false
 		})
 	}
 	return cmp.Or(h.lockHolders, "a lock of another session")
@@ -122,9 +124,16 @@ func (e *Engine) tryCommit(ctx context.Context) error {
 // beginRunLocked forgets the probes of an earlier run.
 func (h *health) beginRunLocked(r *process.Run, at time.Time) {
 	if h.run != r.ID {
-		h.run, h.moved, h.checked = r.ID, at, at
-		h.write, h.connect = engine.Trial{}, engine.Trial{}
-		h.locked, h.unserved, h.rejectsAll, h.refusal, h.large = time.Time{}, 0, false, nil, largeCommit{}
+		h.run = r.ID
+		h.moved = at
+		h.checked = at
+		h.write = engine.Trial{}
+		h.connect = engine.Trial{}
+		h.locked = time.Time{}
+		h.unserved = 0
+		h.rejectsAll = false
+		h.refusal = nil
+		h.large = largeCommit{}
 	}
 }
 
@@ -139,11 +148,15 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 	h.checked = at
 	if state.Position.Offset != h.end {
 		h.end = state.Position.Offset
-		h.large.bytes, h.large.deadline = 0, time.Time{}
+		h.large.bytes = 0
+		h.large.deadline = time.Time{}
 	}
 	// Commits in another GTID domain or with another server ID do not count, because they advance no mark.
 	if end := state.History.End(); end != h.branchEnd {
-		h.branchEnd, h.moved, h.write.Waited = end, at, 0 // Any synced commit proves that the disk works.
+		// Any synced commit proves that the disk works.
+		h.branchEnd = end
+		h.moved = at
+		h.write.Waited = 0
 	}
 	// Without a mirror the commit would only wait, and this host may be about to lose its write lease.
 	due := state.Role == engine.RolePrimary && at.Sub(h.write.Ended) >= testCommitInterval &&
@@ -161,7 +174,8 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 				"free some space, and wait up to a minute; do not kill sessions or shut the server down meanwhile"))
 		}
 	}
-	if h.unserved += min(passed, time.Second); !h.rejectsAll {
+	h.unserved += min(passed, time.Second)
+	if !h.rejectsAll {
 		h.unserved = 0
 	}
 	state.Stalled = max(h.write.Stall(), h.connect.Stall(), h.unserved.Truncate(engine.StallThreshold))

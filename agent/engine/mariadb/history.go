@@ -35,7 +35,8 @@ func tableHistory(logged binlog.History, applied binlog.Position, wroteLast bool
 
 // checkMark returns engine.ErrOlder if the recovered data lacks the pair's last acknowledged point (rule R27).
 func (e *Engine) checkMark(ctx context.Context, r *process.Run) error {
-	peer, was := e.currentPeer(), e.inst.ReadMeta()
+	peer := e.currentPeer()
+	was := e.inst.ReadMeta()
 	if peer.Mark.IsZero() {
 		return nil
 	}
@@ -65,7 +66,7 @@ func wasPairedWith(was instance.Meta, peer engine.Peer) bool {
 
 // observeLossAccepted marks the history of a copy whose metadata an operator has deleted.
 func (e *Engine) observeLossAccepted(r *process.Run, state *engine.State) {
-	if r != nil && e.lossAccepted.Load() == r || e.inst.LossAccepted(e.inst.ReadMeta()) {
+	if (r != nil && e.lossAccepted.Load() == r) || e.inst.LossAccepted(e.inst.ReadMeta()) {
 		h := *cmp.Or(state.History, &lineage.History{})
 		h.LossAccepted, state.History = true, &h
 	}
@@ -104,10 +105,12 @@ func (s *syncedHistory) update(logged binlog.History, groups uint64, after int64
 // advance takes a history, and the count of group commits that was read after it.
 func (s *syncedHistory) advance(logged binlog.History, groups uint64) {
 	if s.pending != nil && groups >= s.pendingAt+groupsInFlight {
-		s.synced, s.pending = s.synced.Merge(s.pending), nil
+		s.synced = s.synced.Merge(s.pending)
+		s.pending = nil
 	}
 	if s.pending == nil || groups < s.pendingAt {
-		s.pending, s.pendingAt = logged, groups
+		s.pending = logged
+		s.pendingAt = groups
 	}
 }
 
@@ -120,14 +123,16 @@ func (e *Engine) observePrimaryHistory(
 	if err != nil {
 		return err
 	}
-	s, term := &e.synced, uint32(state.Position.Timeline)
+	s := &e.synced
+	term := uint32(state.Position.Timeline)
 	if run := fmt.Sprint(r.ID, "/", term); s.run != run {
 		*s = syncedHistory{run: run, reached: e.readLogged(term)[0].Sequence}
 	}
 	own := tableHistory(logged, applied, true)
 	// The server sends only what it has synced.
 	if g := e.mirror.lastReceived()[0]; state.Mirror.Attached && g.Server == term {
-		if g.Sequence = min(g.Sequence, logged[binlog.Source{Server: term}]); g.Sequence > s.confirmed.Offset {
+		g.Sequence = min(g.Sequence, logged[binlog.Source{Server: term}])
+		if g.Sequence > s.confirmed.Offset {
 			s.confirmed, s.synced = g.Point(), s.synced.Merge(own.Limit(g))
 		}
 	}
@@ -188,7 +193,8 @@ func (e *Engine) observeStandbyHistory(
 		if state.Step == "" {
 			logs = e.logs.read(ctx, e, was, own)
 		}
-		if state.History = logs.history.Lineage(logs.exact); state.History == nil {
+		state.History = logs.history.Lineage(logs.exact)
+		if state.History == nil {
 			state.History = own.Lineage(false)
 		} else {
 			state.Position = logs.history.End().ToEngine()

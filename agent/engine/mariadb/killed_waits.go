@@ -36,10 +36,13 @@ type killedWaits struct {
 // countNew returns how many waits were killed since the last poll or the proof, whichever came later. A release
 // completes commits too, but also increases Times.
 func (k *killedWaits) countNew(now sqlconn.AsyncCounters, held bool, proved proof) int64 {
-	before, known := k.counters, k.held && k.counters.Times == now.Times
-	k.counters, k.held = now, held
+	before := k.counters
+	known := k.held && k.counters.Times == now.Times
+	k.counters = now
+	k.held = held
 	if !known && proved.run == k.run {
-		before, known = proved.alone, proved.alone.Times == now.Times
+		before = proved.alone
+		known = proved.alone.Times == now.Times
 	}
 	if !known || !held {
 		return 0
@@ -55,9 +58,12 @@ func (e *Engine) observeKilledWaits(
 	if was.Role != instance.WasPrimary {
 		return nil
 	}
-	k, recorded := &e.killed, was.CanceledWaits
+	k := &e.killed
+	recorded := was.CanceledWaits
 	if k.run != r.ID {
-		k.run, k.held, k.upTo = r.ID, false, nil
+		k.run = r.ID
+		k.held = false
+		k.upTo = nil
 		k.count.Store(recorded)
 		k.stall.reset(status, was.Stuck)
 	}
@@ -71,7 +77,8 @@ func (e *Engine) observeKilledWaits(
 	if k.upTo != nil && e.mirror.lastReceived().Covers(k.upTo) {
 		k.count.Store(0)
 	}
-	count, stuck := k.count.Load(), e.observeStall(ctx, r, status, all, state)
+	count := k.count.Load()
+	stuck := e.observeStall(ctx, r, status, all, state)
 	if (count != recorded || stuck != was.Stuck) && k.saving.CompareAndSwap(false, true) {
 		e.tasks.Go(ctx, nil, func(ctx context.Context) { // The disk may hang.
 			defer k.saving.Store(false)

@@ -40,7 +40,8 @@ func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at
 			if h.run != r.ID {
 				return
 			}
-			if h.large.measuring = false; bytes > h.large.bytes {
+			h.large.measuring = false
+			if bytes > h.large.bytes {
 				h.large.bytes, h.large.deadline = bytes, clock.Now().Add(time.Duration(bytes/slowDiskThroughput)*time.Second)
 			}
 		})

@@ -48,12 +48,15 @@ func (e *Engine) liftSharedLimits(ctx context.Context, serial bool) (restore fun
 		lift = append(lift, "global "+s.Name+" = "+s.Value)
 		assignments = append(assignments, s.Name+" = "+before["@@global."+s.Name]) // a number or a keyword
 	}
-	undo, run := strings.Join(assignments, "\n"), e.lastRun().ID
+	undo := strings.Join(assignments, "\n")
+	run := e.lastRun().ID
 	if was := e.inst.ReadMeta(); was.LimitsRun == run {
 		undo = was.Limits // They are still lifted.
 	}
 	if err := e.inst.UpdateMeta(func(n *instance.Meta) {
-		n.Limits, n.LimitsRun, n.Serial = undo, run, n.Serial || serial
+		n.Limits = undo
+		n.LimitsRun = run
+		n.Serial = n.Serial || serial
 	}); err != nil {
 		e.log.WarnContext(ctx, "could not record the limits lifted for the replay", slog.Any("error", err))
 	}
@@ -89,5 +92,8 @@ func (e *Engine) setLimits(ctx context.Context, s *sqlconn.Session, assignments 
 	if err != nil {
 		return err
 	}
-	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Limits, n.LimitsRun = "", "" })
+	return e.inst.UpdateMeta(func(n *instance.Meta) {
+		n.Limits = ""
+		n.LimitsRun = ""
+	})
 }

@@ -63,7 +63,9 @@ func (l *logScan) start(ctx context.Context, e *Engine, stamp string, scan func(
 		contents := scan()
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.underway, l.stamp, l.contents = false, stamp, contents
+		l.underway = false
+		l.stamp = stamp
+		l.contents = contents
 	})
 	return done
 }
@@ -99,7 +101,9 @@ func (e *Engine) scanLogs(was instance.Meta, tables binlog.History) logContents 
 			received, _ := readReceived(was, logged)
 			return logContents{history: flushed.Merge(received)}
 		}
-		tables, exact = logged, exact && was.Filtered == "" // The binlog omits what a filter has skipped.
+		// The binlog omits what a filter has skipped.
+		tables = logged
+		exact = exact && was.Filtered == ""
 	}
 	if was.WroteLast() {
 		return logContents{history: tables, exact: exact && !was.Behind}
@@ -114,7 +118,7 @@ func readReceived(was instance.Meta, tables binlog.History) (received binlog.His
 	files, errList := binlog.Files(was.Relay)
 	relay, err := binlog.ReadRelay(files, tables.End())
 	// After a power loss, a relay log that ends before the binlog is out of order too, but can be salvaged.
-	if errList != nil || err != nil && !errors.Is(err, binlog.ErrOutOfOrder) || was.Relay == "" {
+	if errList != nil || (err != nil && !errors.Is(err, binlog.ErrOutOfOrder)) || was.Relay == "" {
 		return nil, false
 	}
 	return relay.History, err == nil

@@ -33,13 +33,16 @@ func (h *pairingHistory) record(paired bool) {
 
 // recordDeparture marks a copy that has been outside its pair, and would otherwise pass for a member.
 func (e *Engine) recordDeparture() error {
-	removed, was := e.pairing.removed.Load(), e.inst.ReadMeta()
+	removed := e.pairing.removed.Load()
+	was := e.inst.ReadMeta()
 	lacksPair := e.pairing.wasUnpaired.Load() && was.Pair == ""
 	if was.Role != "" && (removed || lacksPair) {
 		err := e.inst.UpdateMeta(func(n *instance.Meta) {
 			n.Pair = cmp.Or(n.Pair, unknownPair)
 			if removed {
-				n.Removed, n.ClonedIn = true, "" // It can now get rows that no other copy has.
+				// It can now get rows that no other copy has.
+				n.Removed = true
+				n.ClonedIn = ""
 			}
 		})
 		if err != nil {
@@ -56,13 +59,16 @@ func (e *Engine) recordDeparture() error {
 // metadata, or returns to its pair, counts as the operator's manual copy of the primary.
 func (f *rejoin) isOutsider(was instance.Meta) bool {
 	lacksMetadata := was.Pair == "" && was.Role == ""
-	return was.PredatesPair(f.peer.Pair) || (lacksMetadata || was.Removed) && f.cfg.Rejoin.AllowClone
+	return was.PredatesPair(f.peer.Pair) || ((lacksMetadata || was.Removed) && f.cfg.Rejoin.AllowClone)
 }
 
 // recordMembership is for a standby that has passed isOutsider. Apart from that, only a promotion or a clone makes a
 // copy a member.
 func (f *rejoin) recordMembership() error {
-	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Pair, n.Removed = f.peer.Pair, false }); err != nil {
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
+		n.Pair = f.peer.Pair
+		n.Removed = false
+	}); err != nil {
 		return err
 	}
 	return f.recordPartner(f.peer.Host, "")

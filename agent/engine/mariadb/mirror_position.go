@@ -47,9 +47,11 @@ func (p *mirrorPoller) pollStatus(
 ) sqlconn.ReplicaStatus {
 	p.mu.Lock()
 	if p.source != address {
-		p.source, p.last = address, sqlconn.ReplicaStatus{}
+		p.source = address
+		p.last = sqlconn.ReplicaStatus{}
 	}
-	underway, waited := p.underway, p.underway != nil
+	underway := p.underway
+	waited := p.underway != nil
 	if !waited {
 		underway = make(chan struct{})
 		p.underway = underway
@@ -68,7 +70,8 @@ func (p *mirrorPoller) pollStatus(
 		if err != nil {
 			answer.Received = p.last.Received
 		}
-		if p.underway = nil; p.source == address { // Otherwise a former mirror has answered.
+		p.underway = nil
+		if p.source == address { // Otherwise a former mirror has answered.
 			p.last = answer
 		}
 		close(underway)
@@ -120,7 +123,9 @@ func (p *mirrorPoller) queryOnce(ctx context.Context, e *Engine, address string)
 	s := p.session
 	if s != nil && (p.address != address || p.pinned != string(pin.Certificates)) {
 		s.Close()
-		s, p.session, p.confirming = nil, nil, time.Time{}
+		s = nil
+		p.session = nil
+		p.confirming = time.Time{}
 	}
 	p.mu.Unlock()
 	p.pinned = string(pin.Certificates)
@@ -133,7 +138,8 @@ func (p *mirrorPoller) queryOnce(ctx context.Context, e *Engine, address string)
 			return sqlconn.ReplicaStatus{}, err
 		}
 		p.mu.Lock()
-		p.session, p.address = s, address
+		p.session = s
+		p.address = address
 		p.mu.Unlock()
 	}
 	answer, err := s.PollReplica(ctx, &p.confirming)

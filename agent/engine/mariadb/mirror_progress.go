@@ -26,7 +26,7 @@ func (e *Engine) observeMirrorProgress(mirror sqlconn.ReplicaStatus, all []sqlco
 		return
 	}
 	primaryWrites := state.Commits == engine.CommitsHeld && !slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror)
-	state.Mirror.Receiving = primaryWrites || before != "" && mirror.ReadTo != before
+	state.Mirror.Receiving = primaryWrites || (before != "" && mirror.ReadTo != before)
 	state.Mirror.Backlog = binlogBytesAfter(filepath.Dir(e.inst.ReadMeta().Binlog), mirror.ReadTo)
 }
 

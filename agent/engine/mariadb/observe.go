@@ -34,7 +34,8 @@ func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 		_ = e.recordDeparture() // The next poll retries, and so does a rejoin.
 	}
 	state := engine.State{}
-	state.MaxReplicas, state.ReplicaLimit = maxReplicas, replicaLimit
+	state.MaxReplicas = maxReplicas
+	state.ReplicaLimit = replicaLimit
 	e.mu.Lock()
 	state.Step = e.step
 	e.mu.Unlock()
@@ -48,7 +49,9 @@ func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 	if r != nil {
 		err = e.observeServer(ctx, r, &state)
 		if e.watcher.Over(r, instance.IsServer(r.PID, e.cfg.DataDir)) { // It exited during the check.
-			r, err, state = nil, nil, engine.State{Data: state.Data, Shown: state.Shown}
+			r = nil
+			err = nil
+			state = engine.State{Data: state.Data, Shown: state.Shown}
 		}
 	}
 	if err != nil {
@@ -116,11 +119,13 @@ const observeSQL = `select ` + sqlconn.ReadOnlyColumn + `, ` + sqlconn.ErrantCol
 
 // observeServer fills in the state of a running server.
 func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engine.State) error {
-	state.Running, state.Run = true, r.ID
+	state.Running = true
+	state.Run = r.ID
 	if p, err := process.Read(r.PID); err == nil && p.Suspended() {
 		return fmt.Errorf("%w: process %d of the server is suspended", engine.ErrHung, r.PID)
 	}
-	id, proved := e.serverID.Load(), e.currentProof()
+	id := e.serverID.Load()
+	proved := e.currentProof()
 	found, err := e.pollConn.QueryRow(ctx, observeSQL+", "+sqlconn.FilterColumns())
 	switch {
 	case errors.Is(err, sqlconn.ErrRefused):
@@ -140,7 +145,8 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	e.restoreServerID(ctx, r, id, found, state)
 	e.addresses.Store(conf.BoundAddresses(found["bound"]))
 	e.inst.SetLogError(found["log_error"])
-	if state.SystemID = e.inst.ReadMeta().SystemID; state.SystemID == "" {
+	state.SystemID = e.inst.ReadMeta().SystemID
+	if state.SystemID == "" {
 		state.SystemID, err = e.pollConn.SystemIDWithoutWaiting(ctx)
 		if sqlconn.HasCode(err, sqlconn.CodeLockTimeout) {
 			state.Refused = "the agent's health check waits for " + e.describeLockHolders(ctx, e.pollConn, r)
@@ -219,12 +225,14 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	// Sequence numbers continue across terms. The primary's server ID identifies the term.
 	term := uint64(at.PrimaryID)
 	state.Position.Offset = max(state.Position.Offset, at.Received.ToEngine().Offset)
-	state.Position.Timeline, state.Replayed.Timeline = term, term
+	state.Position.Timeline = term
+	state.Replayed.Timeline = term
 	// A mirror that receives but does not apply is useless, so the agent must call Follow again.
 	was := e.inst.ReadMeta()
 	state.Following = at.IsReplicating(found) && at.HasRole(e.wantedRole()) && was.Role == instance.WasMirror &&
 		e.hasDurability(was) && !was.PowerLost && !e.wantsReconnect.Load()
-	if state.Async = at.Replica && !at.Acknowledging; at.Replica && sqlconn.HasErrantTransactions(found) {
+	state.Async = at.Replica && !at.Acknowledging
+	if at.Replica && sqlconn.HasErrantTransactions(found) {
 		state.Position.Timeline = 0 // The offset counts local transactions, so it must not confirm a site lease.
 	}
 	if at.IsStuck() && !e.stoppedByErrant(at, found) {
@@ -288,7 +296,8 @@ func (e *Engine) observePrimary(
 		// commit, so it must not appear to lag.
 		state.Position.Offset = min(state.Position.Offset, state.Mirror.Flushed.Offset)
 	}
-	state.Mirror.CommitWait, e.lastSemiSync = status.MeanWaitSince(e.lastSemiSync), status
+	state.Mirror.CommitWait = status.MeanWaitSince(e.lastSemiSync)
+	e.lastSemiSync = status
 	return e.observePrimaryHistory(ctx, r, found, all, state)
 }
 

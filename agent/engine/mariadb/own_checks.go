@@ -71,8 +71,9 @@ func (f *fault) update(text string) bool {
 // ownWarnings returns the result of the latest round, and starts the next one if it is due. state must have the
 // mirror's status.
 func (e *Engine) ownWarnings(ctx context.Context, r *process.Run, state *engine.State) []engine.Warning {
-	c, primary := &e.health.own, state.Role == engine.RolePrimary
-	doubtMirror := state.Mirror.Attached && c.refusedByPartner.Load() || slices.ContainsFunc(state.Warnings,
+	c := &e.health.own
+	primary := state.Role == engine.RolePrimary
+	doubtMirror := (state.Mirror.Attached && c.refusedByPartner.Load()) || slices.ContainsFunc(state.Warnings,
 		func(w engine.Warning) bool { return w.Code == warning.MirrorPositionUnknown.Code })
 	// The other checks report a server that hangs or refuses the session, so the last findings simply stay.
 	found, _ := c.poller.Latest(ctx, background.Check[[]engine.Warning]{
@@ -80,7 +81,8 @@ func (e *Engine) ownWarnings(ctx context.Context, r *process.Run, state *engine.
 		StaleTimeout: ownCheckTimeout, Start: e.tasks.Until(r.Gone),
 		Run: func(ctx context.Context) []engine.Warning {
 			if !primary {
-				c.tables, c.account = fault{}, fault{}
+				c.tables = fault{}
+				c.account = fault{}
 			}
 			err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
 				s.SetQuiet()
@@ -138,7 +140,8 @@ func (e *Engine) checkPrivileges(ctx context.Context, s *sqlconn.Session) error 
 	if err != nil && !sqlconn.HasCode(err, sqlconn.CodeNoPrivilege) {
 		return err
 	}
-	c.grants, c.errPrivileges = grants, err
+	c.grants = grants
+	c.errPrivileges = err
 	return nil
 }
 
@@ -160,7 +163,8 @@ func (e *Engine) checkLoginForSwitchover(ctx context.Context, peer engine.Peer) 
 
 // checkOwnTables checks the agent's tables on a primary, and repairs them unless a restore is writing them.
 func (e *Engine) checkOwnTables(ctx context.Context, r *process.Run, s *sqlconn.Session) error {
-	f, id := &e.health.own.tables, e.inst.ReadMeta().SystemID
+	f := &e.health.own.tables
+	id := e.inst.ReadMeta().SystemID
 	if id == "" {
 		return nil // The server has not been promoted yet.
 	}

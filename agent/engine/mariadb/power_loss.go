@@ -54,7 +54,10 @@ func (f *rejoin) applyDurability(ctx context.Context) error {
 		return err
 	}
 	// Record the boot first: after a power loss, the logs may not match the tables.
-	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Boot, n.CatchingUp = boot, false }); err != nil {
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
+		n.Boot = boot
+		n.CatchingUp = false
+	}); err != nil {
 		return err
 	}
 	err = f.adminConn.ExecAll(ctx, "set global sync_relay_log = "+conf.SyncRelayLog(SyncMemory),
@@ -97,7 +100,10 @@ func (e *Engine) syncRelaxedWrites(ctx context.Context, s *sqlconn.Session) erro
 			return err
 		}
 	}
-	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Boot, n.CatchingUp = "", false })
+	return e.inst.UpdateMeta(func(n *instance.Meta) {
+		n.Boot = ""
+		n.CatchingUp = false
+	})
 }
 
 // recordBoot notes that the server runs during this boot, and whether the last boot ended before its files were
@@ -109,11 +115,12 @@ func recordBoot(n *instance.Meta) {
 	}
 	if last := cmp.Or(n.Started, n.Boot); last != "" && last != boot {
 		// Earlier releases recorded neither Started nor Synced.
-		if closed := binlog.ClosedFile(n.Binlog); closed == "" || n.Started != "" && n.Synced != closed {
+		if closed := binlog.ClosedFile(n.Binlog); closed == "" || (n.Started != "" && n.Synced != closed) {
 			n.PowerLost = true
 		}
 	}
-	n.Started, n.Synced = boot, ""
+	n.Started = boot
+	n.Synced = ""
 }
 
 const (
@@ -189,7 +196,10 @@ func (f *rejoin) checkUnsyncedFiles() error {
 	case len(found.Tables) > 0:
 		return fmt.Errorf("%w: tables outside InnoDB may lack rows: %s", errInconsistent, engine.JoinFew(found.Tables))
 	}
-	return f.inst.UpdateMeta(func(n *instance.Meta) { n.PowerLost, n.Unchecked = false, true })
+	return f.inst.UpdateMeta(func(n *instance.Meta) {
+		n.PowerLost = false
+		n.Unchecked = true
+	})
 }
 
 // describeEmptiedFiles names the files that a primary has lost with its power. No clone can repair a primary.

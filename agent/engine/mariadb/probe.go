@@ -20,7 +20,8 @@ var _ engine.Prober = (*Engine)(nil)
 func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	reconnect := false
 	defer func() { e.wantsReconnect.Store(reconnect) }()
-	refused, standby := &e.health.own.refusedByPartner, !e.inst.ReadMeta().WroteLast()
+	refused := &e.health.own.refusedByPartner
+	standby := !e.inst.ReadMeta().WroteLast()
 	own, err := e.inst.ReplicationPassword()
 	password := own
 	switch {

@@ -60,7 +60,10 @@ func (e *Engine) newPromotePlan() *supervisor.Plan[*promotion] {
 		supervisor.Required("allow_writes", e.checkWrites, e.allowWrites),
 		// The step hold_commits has synced all earlier transactions.
 		supervisor.Deferred("record_durable", plain(func(context.Context) error {
-			return e.inst.UpdateMeta(func(n *instance.Meta) { n.Boot, n.CatchingUp = "", false })
+			return e.inst.UpdateMeta(func(n *instance.Meta) {
+				n.Boot = ""
+				n.CatchingUp = false
+			})
 		})),
 		supervisor.Deferred("unblock_clients", func(ctx context.Context, p *promotion) error {
 			if p.serving {
@@ -87,7 +90,8 @@ func (e *Engine) newPromotePlan() *supervisor.Plan[*promotion] {
 func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	e.setPeer(peer)
 	return e.turn.Call(ctx, "promote", func(ctx context.Context) error {
-		began, p := clock.Now(), &promotion{keepReleased: peer.KeepReleased}
+		began := clock.Now()
+		p := &promotion{keepReleased: peer.KeepReleased}
 		e.promoting.Store(true)
 		defer e.promoting.Store(false)
 		e.inst.Manage()
@@ -156,7 +160,8 @@ func (e *Engine) findOrStart(ctx context.Context, p *promotion) (err error) {
 	if err := e.prepareServing(ctx); err != nil {
 		return err
 	}
-	if p.run, err = e.ensureRunning(ctx, false); err != nil {
+	p.run, err = e.ensureRunning(ctx, false)
+	if err != nil {
 		return err
 	}
 	found, err := e.adminConn.QueryRow(ctx, "select "+sqlconn.ReadOnlyColumn)
@@ -318,9 +323,14 @@ func (e *Engine) recordRole(_ context.Context, p *promotion) error {
 		case n.Events == "":
 			n.Events = eventsScheduler
 		}
-		n.Alone, n.Torn, n.Removed = n.Alone || n.Torn, false, false
+		n.Alone = n.Alone || n.Torn
+		n.Torn = false
+		n.Removed = false
 		n.PromotedWith = cmp.Or(n.Filtered, n.SourceFilter, n.PromotedWith)
-		n.Role, n.Pair, n.Filtered, n.SourceFilter = instance.WasPrimary, pair, "", ""
+		n.Role = instance.WasPrimary
+		n.Pair = pair
+		n.Filtered = ""
+		n.SourceFilter = ""
 	})
 }
 
@@ -353,7 +363,7 @@ func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
 	err := e.enableSemiSync(ctx, p.run, p.stopEvicting == nil)
 	keepsServing := err != nil && p.serving && (errors.Is(err, errFormerMirror) || e.hasDamagedTables(ctx))
 	if errors.Is(err, errForeignReplica) || errors.Is(err, errLocked) || keepsServing ||
-		errors.Is(err, errNotHeld) && e.filtersLog(ctx) {
+		(errors.Is(err, errNotHeld) && e.filtersLog(ctx)) {
 		e.log.ErrorContext(ctx, "commits not proven to wait for the mirror", slog.Any("error", err))
 		if p.serving {
 			return nil
@@ -401,7 +411,8 @@ func unblockClients(ctx context.Context, s *sqlconn.Session) error {
 
 // dataLossRisk returns why this instance may lack acknowledged commits, or "" if it has them all.
 func (e *Engine) dataLossRisk() string {
-	n, accept := e.inst.ReadMeta(), e.acceptLossAdvice()
+	n := e.inst.ReadMeta()
+	accept := e.acceptLossAdvice()
 	if n.Torn {
 		return "the record of this copy's last role is damaged or unreadable, so it may lack acknowledged commits" + accept
 	}

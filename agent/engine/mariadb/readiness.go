@@ -22,7 +22,8 @@ import (
 // readinessWarnings returns the latest result of the dry runs that the instance's role may need, and starts the next
 // round.
 func (e *Engine) readinessWarnings(ctx context.Context, r *process.Run, state *engine.State) []engine.Warning {
-	primary, attached := state.Role == engine.RolePrimary, state.Mirror.Attached
+	primary := state.Role == engine.RolePrimary
+	attached := state.Mirror.Attached
 	// Progress towards readiness invalidates the cached result, and so does a suspected kill.
 	subject := fmt.Sprint(r.ID, primary, attached, state.Following, e.dataLossRisk() == "", e.spaceWaits.lastKill())
 	return e.monitor.Warnings(ctx, subject, e.tasks.Until(r.Gone), func(ctx context.Context) []engine.Warning {

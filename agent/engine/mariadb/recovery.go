@@ -21,7 +21,7 @@ import (
 // after a power loss, and is reset in any case.
 func (e *Engine) findLastOwnCommit() (binlog.Commit, error) {
 	was := e.inst.ReadMeta()
-	if !was.WroteLast() && !e.inst.LossAccepted(was) || e.rebootedUnsynced(was) {
+	if (!was.WroteLast() && !e.inst.LossAccepted(was)) || e.rebootedUnsynced(was) {
 		return binlog.Commit{}, nil
 	}
 	last, err := binlog.FindLastCommit(was.Binlog)

@@ -123,7 +123,7 @@ func (e *Engine) provesExecuted(ctx context.Context, applied, logged binlog.Posi
 	if !relay.Executed(applied, logged).Covers(applied) {
 		return false
 	}
-	if was := e.inst.ReadMeta(); errRelay == nil && !hasPurgedUnproved(was) || was.Filtered != "" {
+	if was := e.inst.ReadMeta(); (errRelay == nil && !hasPurgedUnproved(was)) || was.Filtered != "" {
 		return true
 	}
 	settings, err := e.adminConn.RelaySettings(ctx)
@@ -132,7 +132,8 @@ func (e *Engine) provesExecuted(ctx context.Context, applied, logged binlog.Posi
 
 // applyRun has the server apply consecutive transactions of its relay log.
 func (e *Engine) applyRun(ctx context.Context, files []string, run []binlog.Transaction) error {
-	start, end := run[0].Start, run[len(run)-1].End
+	start := run[0].Start
+	end := run[len(run)-1].End
 	wanted := binlog.Position{}
 	for _, t := range run {
 		wanted.Advance(t.GTID)

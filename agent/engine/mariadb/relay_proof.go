@@ -27,7 +27,7 @@ func hasPurgedUnproved(was instance.Meta) bool {
 		return false
 	}
 	files, err := binlog.Files(was.Relay)
-	return err != nil || len(files) > 0 && binlog.FileNumber(files[0]) > was.RelayKept
+	return err != nil || (len(files) > 0 && binlog.FileNumber(files[0]) > was.RelayKept)
 }
 
 func (e *Engine) recordRelayKept(number uint64) error {
@@ -60,7 +60,7 @@ func (e *Engine) checkPurged(ctx context.Context, knowsEnd bool) error {
 			return err
 		}
 		maySkip := was.Filtered == "" && binlog.MayBeUnexecuted(applied, logged.End())
-		if was.Serial && maySkip || !was.Serial && !knowsEnd {
+		if (was.Serial && maySkip) || (!was.Serial && !knowsEnd) {
 			return fmt.Errorf("%w%s", errPurgedUnproved, e.acceptLossAdvice())
 		}
 	}

@@ -79,7 +79,9 @@ func (f *rejoin) prepareRelayLog(ctx context.Context, r *process.Run) error {
 		return err
 	}
 	err = f.inst.UpdateMeta(func(n *instance.Meta) {
-		if n.Serial, n.RelayKept = !settings.Parallel, 1; f.peer.Async {
+		n.Serial = !settings.Parallel
+		n.RelayKept = 1
+		if f.peer.Async {
 			n.RelayKept = 0
 		}
 	})
@@ -160,7 +162,8 @@ func (e *Engine) purgeRelayLog(ctx context.Context, settings sqlconn.RelaySettin
 			closed = append(closed, file)
 		}
 	}
-	isProved, hasClosed := binlog.FileNumber(listed[0]) <= e.inst.ReadMeta().RelayKept, len(listed) > 2
+	isProved := binlog.FileNumber(listed[0]) <= e.inst.ReadMeta().RelayKept
+	hasClosed := len(listed) > 2
 	if !hasClosed { // The purge's own rotation leaves up to two files.
 		e.relay.attempts = 0
 	}

@@ -63,7 +63,9 @@ type crashLoop struct {
 
 // reset starts both ladders afresh.
 func (in *incident) reset() {
-	in.exits, in.replication, in.run = supervisor.RepairLadder{}, supervisor.RepairLadder{}, nil
+	in.exits = supervisor.RepairLadder{}
+	in.replication = supervisor.RepairLadder{}
+	in.run = nil
 	in.crashLoop.Store(nil)
 }
 
@@ -96,7 +98,8 @@ func (f *rejoin) follow(ctx context.Context) error {
 	}
 	ladder := &f.incident.replication
 	if exit := f.takeExit(); exit != nil {
-		ladder, err = &f.incident.exits, exit
+		ladder = &f.incident.exits
+		err = exit
 	} else if errors.Is(err, errStartHangs) {
 		ladder = &f.incident.exits
 	}
@@ -112,8 +115,10 @@ func (f *rejoin) follow(ctx context.Context) error {
 
 // takeExit returns a fault if the last run has crashed or hung soon after its start. It judges each run once.
 func (f *rejoin) takeExit() error {
-	in, was := &f.incident, f.inst.ReadMeta()
-	r, ready := in.run, in.ready
+	in := &f.incident
+	was := f.inst.ReadMeta()
+	r := in.run
+	ready := in.ready
 	if r == nil || r.Alive() {
 		return nil
 	}
@@ -151,12 +156,15 @@ func (f *rejoin) judgeLastExit(ctx context.Context) error {
 }
 
 // climb records a failed attempt. advice is the error for the last rung.
-func (f *rejoin) climb(ctx context.Context, ladder *supervisor.RepairLadder, cause error) (_ supervisor.RepairStep, advice error) {
+func (f *rejoin) climb(
+	ctx context.Context, ladder *supervisor.RepairLadder, cause error,
+) (_ supervisor.RepairStep, advice error) {
 	a := supervisor.RepairAttempt{MayClone: f.cfg.Rejoin.AllowClone && f.cloneHistory().MayRepair()}
 	found, isFault := errors.AsType[*copyFault](cause)
 	if !isFault {
 		// The server has rejected one of the rejoin's statements, which it does if a system table is damaged.
-		found, isFault = &copyFault{}, sqlconn.IsLasting(cause) && !isDenied(cause)
+		found = &copyFault{}
+		isFault = sqlconn.IsLasting(cause) && !isDenied(cause)
 	}
 	if isFault {
 		obstacle := f.findObstacle(ctx, found)

@@ -20,7 +20,7 @@ func (e *Engine) finishReplication(ctx context.Context) error {
 		return err
 	}
 	was, err := e.adminConn.ReplicaStatus(ctx)
-	if err != nil || !was.Configured && !e.hasRelayLog() {
+	if err != nil || (!was.Configured && !e.hasRelayLog()) {
 		return err
 	}
 	if !was.Applying && e.inst.ReadMeta().WroteLast() {

@@ -27,7 +27,7 @@ func (e *Engine) Retire(ctx context.Context, _ engine.Peer) (stopped bool, err e
 		}
 		// A server that was a mirror until now is stopped even if it refuses the login.
 		found, err := e.adminConn.QueryRow(ctx, "select "+sqlconn.ReadOnlyColumn)
-		if err == nil && found["closed"] == "0" || err != nil && role != instance.WasMirror {
+		if (err == nil && found["closed"] == "0") || (err != nil && role != instance.WasMirror) {
 			return err
 		}
 		e.stopDeferred(ctx)

@@ -53,7 +53,10 @@ func (e *Engine) observeStamps(ctx context.Context, state *engine.State) {
 		return
 	}
 	if err := e.inst.CheckStamps(); err != nil {
-		state.History, state.Position, state.Replayed, state.Following = nil, engine.Position{}, engine.Position{}, false
+		state.History = nil
+		state.Position = engine.Position{}
+		state.Replayed = engine.Position{}
+		state.Following = false
 		if e.inst.ReadMeta().Role == instance.WasMirror {
 			state.NotPromotable = cmp.Or(state.NotPromotable, err.Error()+e.acceptLossAdvice())
 		} else if errors.Is(err, instance.ErrBinlogReverted) {

@@ -79,7 +79,7 @@ func (s summary) contains(tail summary) bool {
 
 // outweighs reports whether s matters more in the rejoin's one report than a directory that is replaced afterwards.
 func (s summary) outweighs(later summary) bool {
-	return s.onlyCopy() && (!later.onlyCopy() || s.Acknowledged && s.clients.Commits > later.clients.Commits)
+	return s.onlyCopy() && (!later.onlyCopy() || (s.Acknowledged && s.clients.Commits > later.clients.Commits))
 }
 
 func (s summary) divergence() engine.Divergence {

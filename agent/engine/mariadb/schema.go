@@ -114,7 +114,8 @@ func findTableDamage(ctx context.Context, s *sqlconn.Session, systemID string) (
 			return tableDamage{}, err
 		}
 		if fault != "" {
-			d.tables, d.faults = append(d.tables, t), append(d.faults, t.name+" "+fault)
+			d.tables = append(d.tables, t)
+			d.faults = append(d.faults, t.name+" "+fault)
 		}
 	}
 	return d, nil

@@ -166,7 +166,7 @@ func (e *Engine) recordConfirmed(ctx context.Context, r *process.Run) error {
 		return err
 	}
 	proved := e.currentProof()
-	if proved.abandoned || proved.run != "" && (proved.run != r.ID || proved.alone != status.Async) {
+	if proved.abandoned || (proved.run != "" && (proved.run != r.ID || proved.alone != status.Async)) {
 		return nil
 	}
 	found, err := e.probeConn.QueryRow(ctx, "select @@global.rpl_semi_sync_master_enabled as held")

@@ -42,7 +42,7 @@ func (e *Engine) disconnectStandbys(ctx context.Context) {
 	defer cancel()
 	accounts := e.accounts()
 	mayBeStandby := func(s sqlconn.Row) bool {
-		return accounts.Contains(s["user"]) && !strings.Contains(s["info"], backup.RequestMark) || s.IsRemoteLogin()
+		return (accounts.Contains(s["user"]) && !strings.Contains(s["info"], backup.RequestMark)) || s.IsRemoteLogin()
 	}
 	if err := terminateReceivers(ctx, e.adminConn, mayBeStandby); err != nil {
 		e.log.WarnContext(ctx, "could not disconnect the standbys", slog.Any("error", err))

@@ -56,7 +56,8 @@ func (e *Engine) driftWarnings(ctx context.Context) []engine.Warning {
 	var changed, restore []string
 	for _, s := range conf.FixedSettings() {
 		if value, found := drift[s]; found {
-			changed, restore = append(changed, s.Name+" = "+value), append(restore, "GLOBAL "+s.Name+" = "+s.Value)
+			changed = append(changed, s.Name+" = "+value)
+			restore = append(restore, "GLOBAL "+s.Name+" = "+s.Value)
 		}
 	}
 	if len(changed) == 0 {

@@ -86,9 +86,11 @@ func (w *spaceWaits) recordPoll(run string, p spaceWaitPoll) {
 	if p.kills != w.last.Kills && (p.waiting || w.pollsLeft > 0) {
 		w.suspectLocked()
 	}
-	w.last.Kills, w.pollsLeft = p.kills, max(w.pollsLeft-1, 0)
+	w.last.Kills = p.kills
+	w.pollsLeft = max(w.pollsLeft-1, 0)
 	if p.waiting {
-		w.pollsLeft, w.end = settlePolls, p.end
+		w.pollsLeft = settlePolls
+		w.end = p.end
 	}
 }
 
@@ -100,9 +102,11 @@ func (w *spaceWaits) recordRun(r *process.Run, meta instance.Meta) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.last.Run == "" && meta.SpaceWait.Run != "" { // The previous agent saw a wait.
-		w.last, w.saved, w.pollsLeft = meta.SpaceWait, meta.SpaceWait, settlePolls
+		w.last = meta.SpaceWait
+		w.saved = meta.SpaceWait
+		w.pollsLeft = settlePolls
 	}
-	if w.pollsLeft == 0 || r != nil && r.ID == w.last.Run {
+	if w.pollsLeft == 0 || (r != nil && r.ID == w.last.Run) {
 		return
 	}
 	crashedUnchanged := r == nil && w.end != binlog.FileEnd{} && w.end == binlog.InUseEnd(meta.Binlog)
@@ -148,7 +152,8 @@ func (w *spaceWaits) save(inst *instance.Instance) (killedAt string, err error) 
 		return "", nil
 	}
 	if err := inst.UpdateMeta(func(n *instance.Meta) {
-		n.SpaceWait, n.BinlogSuspect = wait, cmp.Or(killedAt, n.BinlogSuspect)
+		n.SpaceWait = wait
+		n.BinlogSuspect = cmp.Or(killedAt, n.BinlogSuspect)
 	}); err != nil {
 		return killedAt, err
 	}
@@ -178,7 +183,8 @@ func (e *Engine) suspectBinlogWarnings() []engine.Warning {
 	at, err := e.spaceWaits.save(e.inst)
 	if at == "" {
 		recorded, errRead := e.inst.ReadRecord(name, func(n *instance.Meta) *string { return &n.BinlogSuspect })
-		at, err = recorded, errors.Join(err, errRead)
+		at = recorded
+		err = errors.Join(err, errRead)
 	}
 	var found []engine.Warning
 	if at != "" {

@@ -122,7 +122,8 @@ func (e *Engine) pollWriters(ctx context.Context, r *process.Run) (writers strin
 		case <-ctx.Done():
 		}
 	}
-	w.started, w.failure = true, found.err
+	w.started = true
+	w.failure = found.err
 	if found.run == r.ID {
 		if found.writers == "" && w.last.writers != "" {
 			e.log.InfoContext(ctx, "admitting readers to this standby again")
@@ -151,8 +152,10 @@ func (e *Engine) findWriters(ctx context.Context, r *process.Run, last writersRe
 		if err != nil {
 			return writersResult{err: err}
 		}
-		found.writers, found.readAt = engine.JoinFew(writers), began
+		found.writers = engine.JoinFew(writers)
+		found.readAt = began
 	}
-	found.began, found.took = began, clock.Since(began)
+	found.began = began
+	found.took = clock.Since(began)
 	return found
 }

@@ -76,14 +76,16 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 	}
 	cmd.Args = append(cmd.Args, e.tlsArgs(ctx, options)...)
 	bind := e.inst.BindAddress(ctx, options)
-	if e.addresses.Store(conf.BoundAddresses(bind)); bind != "" {
+	e.addresses.Store(conf.BoundAddresses(bind))
+	if bind != "" {
 		cmd.Args = append(cmd.Args, "--bind_address="+bind)
 	}
 	began, err := output.Stat()
 	if err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
-	cmd.Stdout, cmd.Stderr = output, output
+	cmd.Stdout = output
+	cmd.Stderr = output
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("start the server: %w", context.Cause(ctx))
 	}
@@ -305,7 +307,8 @@ func (e *Engine) startAndAwait(ctx context.Context, truncate bool) (*process.Run
 	if err != nil {
 		return nil, err
 	}
-	e.incident.run, e.incident.ready = r, time.Time{}
+	e.incident.run = r
+	e.incident.ready = time.Time{}
 	err = e.awaitReady(ctx, r)
 	if err == nil && !filesys.Exists(last.File) { // It was purged for its size, so awaitReady could not check it.
 		err = e.recordIfUnrecovered(ctx, last)

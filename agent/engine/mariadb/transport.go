@@ -79,7 +79,8 @@ func (e *Engine) chooseTransport(ctx context.Context, s *sqlconn.Session, peer e
 	if t.flaw != "" {
 		return t, nil
 	}
-	t.CA, t.Verify = e.inst.PinFile(peer.Address), true
+	t.CA = e.inst.PinFile(peer.Address)
+	t.Verify = true
 	switch leaf := chain[0]; {
 	case conf.NamesHost(leaf, t.host):
 	case isSelfSigned(leaf) && e.bothHaveAutomaticTLS(ctx, s, peer):
@@ -88,14 +89,16 @@ func (e *Engine) chooseTransport(ctx context.Context, s *sqlconn.Session, peer e
 		t.host = name
 	default:
 		t.Verify = false
-		t.flaw, t.remedy = "does not name "+t.host, "add that to the certificate's subjectAltName"
+		t.flaw = "does not name " + t.host
+		t.remedy = "add that to the certificate's subjectAltName"
 	}
 	return t, nil
 }
 
 // describeChainFlaw returns why a server that trusts the end of the chain would still reject it, or "".
 func describeChainFlaw(chain []*x509.Certificate) (flaw, remedy string) {
-	leaf, last := chain[0], chain[len(chain)-1]
+	leaf := chain[0]
+	last := chain[len(chain)-1]
 	if len(chain) == 1 && !isSelfSigned(leaf) {
 		return "comes without that of its CA", "set ssl_ca there, and run witnessctl pair restart"
 	}
@@ -236,12 +239,14 @@ func describeTransport(peer engine.Peer, used sqlconn.ReplicaTLS, best transport
 		Remedy: "this host reconnects once it has no backlog and can write the certificate's file; restart a delayed replica",
 	}
 	if !used.Enabled {
-		w.Kind, w.Text = warning.ReplicationUnencrypted, "replication from "+peer.Host+" is not encrypted"
+		w.Kind = warning.ReplicationUnencrypted
+		w.Text = "replication from " + peer.Host + " is not encrypted"
 	}
 	switch {
 	case used.IsWeakerThan(best.ReplicaTLS):
 	case best.flaw != "":
-		w.Text, w.Remedy = w.Text+", because its certificate "+best.flaw, best.remedy
+		w.Text = w.Text + ", because its certificate " + best.flaw
+		w.Remedy = best.remedy
 	default:
 		w.Text += ", because its agent has not sent a certificate"
 		w.Remedy = "check the link between the agents"

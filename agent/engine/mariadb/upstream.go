@@ -27,7 +27,8 @@ type upstream struct {
 
 // tables returns the transactions that the primary has. Its binlog may lack a domain that has been idle since a clone.
 func (u upstream) tables() binlog.History {
-	logged, idle := u.history.End(), maps.Clone(u.applied)
+	logged := u.history.End()
+	idle := maps.Clone(u.applied)
 	maps.DeleteFunc(idle, func(domain uint32, _ binlog.GTID) bool { return logged[domain].Sequence > 0 })
 	return tableHistory(u.history, u.applied, true).With(idle)
 }
@@ -116,13 +117,16 @@ func (f *rejoin) readUpstream(ctx context.Context) error {
 		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
 	f.up.readOnly = found["closed"] == "1"
-	if f.up.position, err = binlog.ParsePosition(found["position"]); err != nil {
+	f.up.position, err = binlog.ParsePosition(found["position"])
+	if err != nil {
 		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
-	if f.up.applied, err = binlog.ParsePosition(found["applied"]); err != nil {
+	f.up.applied, err = binlog.ParsePosition(found["applied"])
+	if err != nil {
 		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
-	if f.up.history, err = binlog.ParseHistory(found["history"]); err != nil {
+	f.up.history, err = binlog.ParseHistory(found["history"])
+	if err != nil {
 		return fmt.Errorf("query %s: %w", f.peer.Host, err)
 	}
 	switch {

@@ -154,7 +154,7 @@ func (e *Engine) adoptPrimary(ctx context.Context, r *postmaster.Run) (unfit str
 // If it leaves the server alone, ensureRunning restarts it. After an error, the next call resumes the adoption.
 func (f *follower) adoptStandby(ctx context.Context, up *sqlconn.Upstream) error {
 	r, err := f.currentRun()
-	if err != nil || r == nil || r.Managed || !r.Adopted.Load() && !f.inst.IsUnmanagedStandby() {
+	if err != nil || r == nil || r.Managed || (!r.Adopted.Load() && !f.inst.IsUnmanagedStandby()) {
 		return err
 	}
 	ask := f.actionConn.Bind(r)

@@ -74,7 +74,8 @@ func (f *follower) awaitOwnWAL(ctx context.Context, r *postmaster.Run) error {
 			}
 		}
 		if sample.MovedSince(before) || sample.Busy {
-			before, movedAt = sample, clock.Now()
+			before = sample
+			movedAt = clock.Now()
 		} else if clock.Since(movedAt) >= streamTimeout {
 			return fmt.Errorf("%w; %v; its log ends with: %s", err, sample, f.lastLog())
 		}
@@ -107,7 +108,8 @@ func (f *follower) findStuckReplay(ctx context.Context, r *postmaster.Run) error
 	if err != nil {
 		return err
 	}
-	return copyFault{error: fmt.Errorf("the server cannot read its WAL after %v", at), needs: supervisor.RepairRecover, replayed: at}
+	return copyFault{error: fmt.Errorf("the server cannot read its WAL after %v", at), needs: supervisor.RepairRecover,
+		replayed: at}
 }
 
 // segmentRemoved reports whether the primary has removed a WAL segment that this standby needs to become consistent.
@@ -144,8 +146,11 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 		coalesce(latest_end_lsn, '0/0'),
 		` + isAcceptedSQL + `
 		from pg_stat_wal_receiver where status = 'streaming'`
-	way, reached, timeout := distance{}, pgwal.LSN(0), clock.Now().Add(streamTimeout)
-	reportedAt, before := clock.Now(), f.sampleReplay()
+	way := distance{}
+	reached := pgwal.LSN(0)
+	timeout := clock.Now().Add(streamTimeout)
+	reportedAt := clock.Now()
+	before := f.sampleReplay()
 	for {
 		rows, err := f.actionConn.Query(ctx, r, sql, strconv.FormatUint(uint64(f.end.Timeline), 10))
 		if err != nil {
@@ -162,7 +167,8 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 				return nil
 			}
 			if at > reached {
-				reached, timeout = at, clock.Now().Add(streamTimeout)
+				reached = at
+				timeout = clock.Now().Add(streamTimeout)
 			}
 			if clock.Since(reportedAt) >= progressInterval {
 				reportedAt = clock.Now()
@@ -174,7 +180,8 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 			// The WAL receiver starts only after local and archived WAL is exhausted.
 			sample := f.sampleReplay()
 			if sample.MovedSince(before) {
-				before, timeout = sample, clock.Now().Add(streamTimeout)
+				before = sample
+				timeout = clock.Now().Add(streamTimeout)
 			} else {
 				err = cmp.Or(f.findStuckReplay(ctx, r), errSlow)
 			}
@@ -229,7 +236,8 @@ func (c *catchUp) step(ctx context.Context, log *slog.Logger, run string, at, en
 		*c = catchUp{run: run}
 		return ""
 	case !c.on:
-		c.on, c.began = true, clock.Now()
+		c.on = true
+		c.began = clock.Now()
 	}
 	return c.meter.Measure(c.distance.progress(at, max(at, end)), clock.Now()).String()
 }

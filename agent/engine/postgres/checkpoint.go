@@ -64,7 +64,8 @@ type checkpointSeries struct {
 // shorter than any before. The first setback may be chance.
 func (s *checkpointSeries) needsAnother(took time.Duration) bool {
 	const maxSetbacks = 2
-	s.count, s.last = s.count+1, took
+	s.count = s.count + 1
+	s.last = took
 	if s.count == 1 || took < s.shortest*3/4 {
 		s.shortest = took
 	} else {
@@ -128,7 +129,9 @@ func (m *checkpointMeter) measure(ctx context.Context) protocol.TaskCheckpoint {
 		return protocol.TaskCheckpoint{Advances: m.advances, Detail: fmt.Sprintf("running for %v", elapsed)}
 	}
 	if s.MovedSince(m.last) {
-		m.written, m.advances, m.advancedAt = m.written+s.Written-m.last.Written, m.advances+1, now
+		m.written = m.written + s.Written - m.last.Written
+		m.advances = m.advances + 1
+		m.advancedAt = now
 	}
 	m.last = s
 	detail := fmt.Sprintf("%s written in %v", engine.Bytes(m.written), elapsed)

@@ -28,15 +28,15 @@ const (
 // drillTableName returns the qualified name of a drill's table.
 func drillTableName(drill string) string { return drillSchema + "." + sqlconn.QuoteName(drill) }
 
-// drillCheckpointSQL runs between a promotion and a DROP TABLE. A primary that drops a table and is killed before its first
-// checkpoint takes longer to recover (see the engine's crash_recovery.go).
+// drillCheckpointSQL runs between a promotion and a DROP TABLE. A primary that drops a table and is killed before its
+// first checkpoint takes longer to recover (see the engine's crash_recovery.go).
 const drillCheckpointSQL = "checkpoint"
 
 // refusedRetryDelay spaces out refused connections, each of which the server logs.
 const refusedRetryDelay = 200 * time.Millisecond
 
-// drillClient writes to one instance. It connects like an application, without the socket mark that lets the agent pass a
-// closed fence.
+// drillClient writes to one instance. It connects like an application, without the socket mark that lets the agent pass
+// a closed fence.
 type drillClient struct {
 	Inst    *instance.Instance
 	Address string
@@ -63,7 +63,8 @@ func (c *drillClient) connect(ctx context.Context) error {
 	case clock.Now().Before(c.again):
 		return c.refused
 	}
-	c.conn, c.primary = nil, false
+	c.conn = nil
+	c.primary = false
 	params, err := c.Inst.PartnerParams(c.Address)
 	if err != nil {
 		return err
@@ -127,7 +128,8 @@ func (c *drillClient) Rows(ctx context.Context) ([]int64, error) {
 	}
 	numbers := make([]int64, len(rows))
 	for i, row := range rows {
-		if numbers[i], err = strconv.ParseInt(row.Text(0), 10, 64); err != nil {
+		numbers[i], err = strconv.ParseInt(row.Text(0), 10, 64)
+		if err != nil {
 			return nil, fmt.Errorf("read row %d of %s: %w", i, c.Table, err)
 		}
 	}
@@ -139,7 +141,8 @@ func (c *drillClient) Drop(ctx context.Context) error {
 	if err := c.connect(ctx); err != nil {
 		return err
 	}
-	if _, err := sqlconn.Query(ctx, c.conn, drillCheckpointSQL); err != nil && !sqlconn.HasCode(err, sqlconn.CodeForbidden) {
+	if _, err := sqlconn.Query(ctx, c.conn, drillCheckpointSQL); err != nil &&
+		!sqlconn.HasCode(err, sqlconn.CodeForbidden) {
 		return err
 	}
 	_, err := sqlconn.Query(ctx, c.conn, "drop schema "+drillSchema+" cascade")

@@ -41,7 +41,8 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	}
 	// A backup gets one attempt, because the same backup would fail in the same way.
 	mayRestore := f.cfg.Rejoin.CloneCommand != "" && !f.cloneHistory().Tried()
-	began, step := clock.Now(), "clone"
+	began := clock.Now()
+	step := "clone"
 	var layout cloneLayout
 	err := f.cloneHistory().Replace(ctx, why, datadir.Source{
 		Remove: f.removeClone,
@@ -78,7 +79,9 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 
 // forgetFormerCopy drops what was known about the data that a clone or a rewind has replaced.
 func (f *follower) forgetFormerCopy() {
-	f.incident, f.lost, f.lostInFiles = incident{}, nil, nil
+	f.incident = incident{}
+	f.lost = nil
+	f.lostInFiles = nil
 	f.copyCheck.before.Store(nil)
 }
 
@@ -104,7 +107,7 @@ func (f *follower) compareForClone(ctx context.Context, up *sqlconn.Upstream) {
 		own, err := f.queryHistory(ctx, r)
 		if err == nil && up.Refresh(ctx) == nil {
 			rel := pgwal.Relate(own, up.History)
-			if len(streaming) > 0 || rel.Diverged && !rel.SameTimeline && replayed {
+			if len(streaming) > 0 || (rel.Diverged && !rel.SameTimeline && replayed) {
 				f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: f.archive.SegmentSize}
 				f.lost.Unverified = f.compareTail(ctx, up.Fetch, own, rel.Common.At, f.lost.SegmentSize) != nil
 			}
@@ -310,7 +313,7 @@ func (f *follower) prepareCopy(dir, step string) error {
 	if err := errors.Join(files.Remove(pgconf.RunFile), files.Remove(drift.NewMirrorFile)); err != nil {
 		return err
 	}
-	if _, first := f.own.FromSetup(); first || step != "rewind" && len(f.own) == 0 {
+	if _, first := f.own.FromSetup(); first || (step != "rewind" && len(f.own) == 0) {
 		if err := files.Write(drift.NewMirrorFile, nil, 0o600, true); err != nil {
 			return err
 		}

@@ -60,7 +60,8 @@ func (e *Engine) pollCopyCheck(ctx context.Context, r *postmaster.Run) copycheck
 // runCopyCheck is one round. The state directory names the run that has passed, so that a restart of the agent neither
 // repeats nor skips the check.
 func (e *Engine) runCopyCheck(ctx context.Context, r *postmaster.Run) copycheck.Result {
-	c, file := &e.copyCheck, e.inst.StateFile(agentfile.Checked)
+	c := &e.copyCheck
+	file := e.inst.StateFile(agentfile.Checked)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.cancel.Store(&cancel)
@@ -68,16 +69,20 @@ func (e *Engine) runCopyCheck(ctx context.Context, r *postmaster.Run) copycheck.
 		if err := e.checkMounts(); err != nil {
 			return copycheck.Result{Obstacle: err}
 		}
-		c.isUnmounted, c.checker = false, nil // Its result is from the time without the disk.
+		// Its result is from the time without the disk.
+		c.isUnmounted = false
+		c.checker = nil
 	}
 	if c.checker == nil || c.checker.Run != r {
 		passed, _ := os.ReadFile(file)
-		c.checker, c.isSaved = &copycheck.Checker{Inst: e.inst, Run: r}, string(passed) == r.ID
+		c.checker = &copycheck.Checker{Inst: e.inst, Run: r}
+		c.isSaved = string(passed) == r.ID
 		if c.isSaved {
 			c.checker.AssumePassed()
 		}
 	}
-	before, began := c.before.Load(), clock.Now()
+	before := c.before.Load()
+	began := clock.Now()
 	result := c.checker.Check(ctx, before)
 	var err error
 	switch {
@@ -93,13 +98,15 @@ func (e *Engine) runCopyCheck(ctx context.Context, r *postmaster.Run) copycheck.
 		}
 	case result.Damage != nil, result.Denied != nil:
 		if c.isSaved {
-			c.isSaved, err = false, os.RemoveAll(file)
+			c.isSaved = false
+			err = os.RemoveAll(file)
 		}
 		if !errors.Is(result.Damage, copycheck.ErrLostFile) || copycheck.RecordedLoss(e.inst) != nil {
 			break
 		}
 		if unmounted := e.checkMounts(); unmounted != nil { // The file may come back with its disk.
-			c.isUnmounted, result = true, copycheck.Result{Obstacle: unmounted}
+			c.isUnmounted = true
+			result = copycheck.Result{Obstacle: unmounted}
 			break
 		}
 		err = errors.Join(err, copycheck.RecordLoss(e.inst, result.Damage))
@@ -134,7 +141,7 @@ func (e *Engine) takeInventory(ctx context.Context) {
 // a crash before its first checkpoint, a former primary accepts sessions while its files are ahead of its catalogs.
 func (e *Engine) observeCopyCheck(ctx context.Context, r *postmaster.Run, isReplayed bool, state *engine.State) {
 	var result copycheck.Result
-	if state.Following || isReplayed && state.Step == "" { // During a step, Follow may be about to rewind this copy.
+	if state.Following || (isReplayed && state.Step == "") { // During a step, Follow may be about to rewind this copy.
 		result = e.pollCopyCheck(ctx, r)
 	}
 	switch {

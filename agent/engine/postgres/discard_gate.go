@@ -26,7 +26,8 @@ func (f *follower) decideDiscard(lost walreport.Divergence, s *walreport.Summary
 	if s != nil {
 		// This covers the WAL after the divergence. Only a clone removes earlier WAL, and saves it in any case.
 		evidence.NoUniqueCommits = s.Incomplete == "" && !s.HasCommits()
-		evidence.Unacknowledged, evidence.Replicated = lost.AllWaited(*s), lost.Replicated
+		evidence.Unacknowledged = lost.AllWaited(*s)
+		evidence.Replicated = lost.Replicated
 	}
 	return datadir.Decide(f.peer, evidence)
 }

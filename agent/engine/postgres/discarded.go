@@ -154,9 +154,10 @@ func (f *follower) judgeTail(
 	}
 	dump.Fill(s)
 	verdict, err := f.decideDiscard(what, s)
-	s.Unacknowledged = verdict == datadir.Save || verdict == datadir.Delete && what.AllWaited(*s)
+	s.Unacknowledged = verdict == datadir.Save || (verdict == datadir.Delete && what.AllWaited(*s))
 	s.NoSignOfLoss = verdict != datadir.SaveAndWarn
-	if s.CanceledWaits = what.Canceled.Count; what.WaitingLimit > 0 { // Otherwise commits may not have waited at all.
+	s.CanceledWaits = what.Canceled.Count
+	if what.WaitingLimit > 0 { // Otherwise commits may not have waited at all.
 		s.CanceledUnknown = what.Canceled.Unknown
 	}
 	return verdict, err

@@ -173,21 +173,29 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 		turn:     supervisor.NewOpLock(),
 		polls:    supervisor.NewHealthChecks(),
 	}
-	e.observeConn, e.actionConn, e.warningConn, e.writeConn = instance.NewSession(e.inst), instance.NewSession(e.inst),
-		instance.NewSession(e.inst), instance.NewSession(e.inst)
+	e.observeConn = instance.NewSession(e.inst)
+	e.actionConn = instance.NewSession(e.inst)
+	e.warningConn = instance.NewSession(e.inst)
+	e.writeConn = instance.NewSession(e.inst)
 	e.archiveKeeper = archive.Keeper{Inst: inst, Pair: e.replicas, PartnerPushed: e.drift.PartnerPushed}
 	e.drift.Pushed = func() pgwal.Point { return archive.ReadPushed(inst) }
 	e.confirmingGate = make(chan struct{}, 1)
 	e.checkConn = instance.NewSession(e.inst)
 	e.checkConn.Inherits = "synchronous_commit" // It never commits.
-	e.observeConn.Quiet, e.warningConn.Quiet, e.writeConn.Quiet, e.checkConn.Quiet = true, true, true, true
-	e.observeConn.LockTimeout, e.writeConn.LockTimeout = instance.PollLockTimeout, instance.PollLockTimeout
+	e.observeConn.Quiet = true
+	e.warningConn.Quiet = true
+	e.writeConn.Quiet = true
+	e.checkConn.Quiet = true
+	e.observeConn.LockTimeout = instance.PollLockTimeout
+	e.writeConn.LockTimeout = instance.PollLockTimeout
 	e.actionConn.LockTimeout = actionLockTimeout
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
 	e.loginFiles = dbuser.NewLoginFiles(e.user, inst.ReceiverFiles()...)
-	e.walEnd.Log, e.walEnd.Go = logger, e.goCancelable
+	e.walEnd.Log = logger
+	e.walEnd.Go = e.goCancelable
 	e.canceled.File = inst.StateFile(agentfile.Canceled)
-	e.canceled.DataDir, e.canceled.Boot = inst.Cfg.DataDir, clock.BootID()
+	e.canceled.DataDir = inst.Cfg.DataDir
+	e.canceled.Boot = clock.BootID()
 	e.earlyCrash = e.loadEarlyCrash()
 	e.watcher, err = process.NewWatcher()
 	return e, err

@@ -113,7 +113,8 @@ func (f *follower) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if f.conninfo, err = f.inst.ReceiverConninfo(ctx, f.peer.Address, f.receiver); err != nil {
+	f.conninfo, err = f.inst.ReceiverConninfo(ctx, f.peer.Address, f.receiver)
+	if err != nil {
 		return err
 	}
 	if err := f.setApplyDelay(ctx); err != nil {
@@ -129,9 +130,11 @@ func (f *follower) follow(ctx context.Context) error {
 		return err
 	}
 	defer up.Close(ctx)
-	f.end, f.systemID = up.End, up.SystemID
+	f.end = up.End
+	f.systemID = up.SystemID
 	// Recompute, because a different address of the primary may have answered, or its certificate may be new.
-	if f.conninfo, err = f.inst.ReceiverConninfo(ctx, f.peer.Address, f.receiver); err != nil {
+	f.conninfo, err = f.inst.ReceiverConninfo(ctx, f.peer.Address, f.receiver)
+	if err != nil {
 		return err
 	}
 	if err := f.finishSwap(); err != nil {
@@ -230,7 +233,8 @@ func (f *follower) restartRaised(ctx context.Context, r *postmaster.Run, same bo
 	}
 	s := pgconf.RunSettings{}
 	if same {
-		s.Upstream, s.Slot = f.conninfo, f.receiver
+		s.Upstream = f.conninfo
+		s.Slot = f.receiver
 	}
 	r, err := f.startStandby(ctx, s)
 	if err != nil {
@@ -377,7 +381,8 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 // that LSN could miss a later divergence.
 func (f *follower) awaitLocalReplay(ctx context.Context, r *postmaster.Run) error {
 	const pausedSQL = "select pg_get_wal_replay_pause_state() <> 'not paused'"
-	before, timeout := f.sampleReplay(), clock.Now().Add(streamTimeout)
+	before := f.sampleReplay()
+	timeout := clock.Now().Add(streamTimeout)
 	for {
 		rows, err := f.actionConn.Query(ctx, r, replayedSQL)
 		if err != nil || rows[0].Bool(0) {
@@ -401,7 +406,8 @@ func (f *follower) awaitLocalReplay(ctx context.Context, r *postmaster.Run) erro
 		if !sample.MovedSince(before) {
 			return fmt.Errorf("wait for replay of the local WAL: %w; %v", errSlow, sample)
 		}
-		before, timeout = sample, clock.Now().Add(streamTimeout)
+		before = sample
+		timeout = clock.Now().Add(streamTimeout)
 	}
 }
 

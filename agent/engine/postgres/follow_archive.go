@@ -122,7 +122,8 @@ func (f *follower) discardRestored(ctx context.Context) error {
 // startRestored starts a restored backup without an upstream, so that it acknowledges nothing before it is verified.
 // With an upstream, a backup that ended on an abandoned timeline would also stream forever without becoming consistent.
 func (f *follower) startRestored(ctx context.Context) error {
-	f.restored, f.fetchedFrom = true, 0
+	f.restored = true
+	f.fetchedFrom = 0
 	if archive.IsDiscarded(f.inst) {
 		return f.clonePrimary(ctx, "the restored backup was unusable")
 	}

@@ -77,7 +77,8 @@ func (f *follower) followOrRepair(ctx context.Context) error {
 	case supervisor.RepairResume:
 	case supervisor.RepairRecover:
 		f.log.WarnContext(ctx, "restarting the server, which does not work as a standby", slog.Any("error", err))
-		f.incident.isRestarted, f.incident.restartedAt = true, attempt.Reached
+		f.incident.isRestarted = true
+		f.incident.restartedAt = attempt.Reached
 		return errors.Join(err, f.stopServer(ctx, r))
 	case supervisor.RepairClone:
 		return f.replaceFaulty(ctx, attempt, err)
@@ -91,7 +92,9 @@ func (f *follower) followOrRepair(ctx context.Context) error {
 }
 
 // examineFailure returns what is known about a failed attempt, and its cause. r is the attempt's server, or nil.
-func (f *follower) examineFailure(ctx context.Context, r *postmaster.Run, failure error) (supervisor.RepairAttempt, error) {
+func (f *follower) examineFailure(
+	ctx context.Context, r *postmaster.Run, failure error,
+) (supervisor.RepairAttempt, error) {
 	if _, ok := errors.AsType[cloneFailure](failure); ok {
 		return supervisor.RepairAttempt{CopyAtFault: true}, failure // Follow retries it; another clone is no remedy.
 	}
@@ -118,7 +121,8 @@ func (f *follower) examineFailure(ctx context.Context, r *postmaster.Run, failur
 		a.Reached = uint64(fault.replayed) // A damaged copy may go on replaying.
 	}
 	wasRestarted := f.incident.isRestarted && a.Reached <= f.incident.restartedAt
-	a.CopyAtFault, a.Needs = true, fault.needs
+	a.CopyAtFault = true
+	a.Needs = fault.needs
 	a.MayRecover = fault.needs == supervisor.RepairRecover && r != nil && r.Alive() && !wasRestarted
 	a.MayClone = f.cfg.Rejoin.AllowClone && f.cloneHistory().MayRepair()
 	// A directory that an operator is restoring also lacks files, but it changes.
@@ -193,7 +197,7 @@ func (f *follower) checkFiles() error {
 // isCopyOfPrimary reports whether pg_control or the WAL has the primary's system identifier.
 func (f *follower) isCopyOfPrimary() bool {
 	id, err := pgwal.ReadSystemID(f.cfg.DataDir)
-	return err == nil && strconv.FormatUint(id, 10) == f.systemID ||
+	return (err == nil && strconv.FormatUint(id, 10) == f.systemID) ||
 		pgwal.FindSystemID(f.inst.Path("pg_wal")) == f.systemID
 }
 
@@ -286,7 +290,8 @@ func (f *follower) replaceFaulty(ctx context.Context, attempt supervisor.RepairA
 		return err
 	}
 	defer up.Close(ctx)
-	f.end, f.systemID = up.End, up.SystemID
+	f.end = up.End
+	f.systemID = up.SystemID
 	f.isRepair = f.lost == nil || !f.lost.Diverged // A refused rewind says nothing against the next clone.
 	if !f.isCopyOfPrimary() {
 		return attempt.AskOperator(fmt.Errorf("%w, and nothing shows that this is a copy of %s", cause, f.peer.Host))

@@ -180,7 +180,8 @@ func (f *follower) dropAbandonedWAL(
 	}
 	s := slots.Standby{SegmentSize: f.lost.SegmentSize, Replayed: f.lost.Own.End()}
 	s.Received, _ = pgwal.ParseLSN(rows[0].Text(0)) // It is null after a start.
-	if s.WAL, err = dbuser.Open(f.inst.Path("pg_wal"), f.user); err != nil {
+	s.WAL, err = dbuser.Open(f.inst.Path("pg_wal"), f.user)
+	if err != nil {
 		return nil, err
 	}
 	defer s.WAL.Close()

@@ -171,7 +171,7 @@ func (e *Engine) mirrorConfirmed(ctx context.Context, peer engine.Peer, end pgwa
 	if conn != nil {
 		err = e.awaitFlush(ctx, conn, end)
 	}
-	if conn == nil || conn.IsClosed() && ctx.Err() == nil {
+	if conn == nil || (conn.IsClosed() && ctx.Err() == nil) {
 		err = e.redialAndAwaitFlush(ctx, peer, end)
 	}
 	if err != nil {

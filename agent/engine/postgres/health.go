@@ -113,7 +113,10 @@ func (e *Engine) checkHealth(
 	h.checkedAt = at
 	if flushed != h.flushed {
 		// Any flushed WAL proves that the disk works.
-		h.flushed, h.flushedAt, h.write.Waited, h.write.Failed = flushed, at, 0, ""
+		h.flushed = flushed
+		h.flushedAt = at
+		h.write.Waited = 0
+		h.write.Failed = ""
 	}
 	primary := flushed != 0
 	isIdle := at.Sub(h.flushedAt) >= writeProbeInterval
@@ -176,7 +179,8 @@ func (e *Engine) observeHealth(ctx context.Context, r *postmaster.Run, state *en
 	// the next primary's WAL and force a needless rewind.
 	alone := state.Commits == engine.CommitsHeld && !state.Mirror.Attached
 	stalled, found := e.checkHealth(ctx, r, flushed, alone)
-	if state.Stalled = stalled; stalled >= engine.ScaleTimeout(ctx, probeStallTimeout) {
+	state.Stalled = stalled
+	if stalled >= engine.ScaleTimeout(ctx, probeStallTimeout) {
 		found = append(found, e.hungDiskWarnings()...)
 	}
 	blocked := state.Refused != "" && e.health.checkLocked
@@ -251,9 +255,12 @@ func (e *Engine) startProbe(
 		case t == &h.write:
 			h.writeLocked = locked
 		case t == &h.login && locked:
-			h.loginErr, h.loginLocked = nil, true
+			h.loginErr = nil
+			h.loginLocked = true
 		case t == &h.login:
-			if h.loginErr, h.loginLocked = err, false; err == nil {
+			h.loginErr = err
+			h.loginLocked = false
+			if err == nil {
 				h.loggedInAt = clock.Now()
 			}
 		}

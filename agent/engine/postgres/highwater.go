@@ -111,7 +111,8 @@ func (e *Engine) loadHighWaterLocked() {
 		m.mark = highWater{}
 		e.log.Warn("the mirror's high-water mark is unknown", slog.String("file", e.cfg.StateFile), slog.Any("error", err))
 	}
-	m.loaded, m.written = true, m.mark
+	m.loaded = true
+	m.written = m.mark
 }
 
 // expireAcceptance ends an accepted loss with the primary that it has allowed. r is the current server, or nil.
@@ -146,7 +147,8 @@ func (e *Engine) behindHighWaterLocked(receiver string, end pgwal.End) string {
 	}
 	if _, err := os.Stat(e.cfg.StateFile); errors.Is(err, fs.ErrNotExist) {
 		m.lossAccepted.Store(m.written != highWater{}) // A file that was never saved was not deleted.
-		m.mark, m.written = highWater{}, highWater{}
+		m.mark = highWater{}
+		m.written = highWater{}
 		return ""
 	}
 	return fmt.Sprintf("this mirror had replayed WAL up to %v, which its data, ending at %v, does not contain: an "+
@@ -169,7 +171,8 @@ func (e *Engine) observeHighWater(ctx context.Context, sample standbySample) str
 	if e.cfg.StateFile == "" || sample.History == nil {
 		return ""
 	}
-	m, own := &e.highWater, sample.History.End()
+	m := &e.highWater
+	own := sample.History.End()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if why := e.behindHighWaterLocked(cmp.Or(e.currentReceiver(), sample.slot), sample.End); why != "" {
@@ -207,7 +210,8 @@ func (e *Engine) saveHighWater() {
 	m.file.Lock()
 	defer m.file.Unlock()
 	m.mu.Lock()
-	want, have := m.mark, m.written
+	want := m.mark
+	have := m.written
 	m.mu.Unlock()
 	var err error
 	if want != have && want != (highWater{}) {
@@ -216,7 +220,8 @@ func (e *Engine) saveHighWater() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	reported := m.failed
-	m.writing, m.failed = false, err != nil
+	m.writing = false
+	m.failed = err != nil
 	if err == nil {
 		m.written = want
 	}
@@ -244,7 +249,10 @@ func (e *Engine) clearHighWater() {
 	m.file.Lock()
 	defer m.file.Unlock()
 	m.mu.Lock()
-	m.loaded, m.mark, m.written, m.target = true, highWater{}, highWater{}, catchUpTarget{}
+	m.loaded = true
+	m.mark = highWater{}
+	m.written = highWater{}
+	m.target = catchUpTarget{}
 	m.mu.Unlock()
 	m.lossAccepted.Store(false)
 	err := cmp.Or(os.Remove(e.cfg.StateFile), filesys.SyncDir(filepath.Dir(e.cfg.StateFile)))

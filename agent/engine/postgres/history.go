@@ -133,14 +133,16 @@ func (e *Engine) checkMarks(ctx context.Context, a *attempt) error {
 		}
 		s := e.newWALSample(a.run, rows[0][1:])
 		from := pgwal.Point{Timeline: s.Checkpointed}
-		if from.At, err = pgwal.ParseLSN(rows[0].Text(0)); err != nil {
+		from.At, err = pgwal.ParseLSN(rows[0].Text(0))
+		if err != nil {
 			return err
 		}
 		if end.History != nil && end.History.End().At > from.At {
 			from = end.History.End()
 		}
 		end.SystemID = s.SystemID
-		if end.History, err = s.Dir.FindEndBefore(ctx, from, limit); err != nil {
+		end.History, err = s.Dir.FindEndBefore(ctx, from, limit)
+		if err != nil {
 			// An unknown result must not keep the last copy of the data from being promoted.
 			e.log.WarnContext(ctx, "could not check whether this copy is older than the pair", slog.Any("error", err))
 			return context.Cause(ctx)

@@ -246,7 +246,8 @@ func (e *Engine) openProbe(ctx context.Context, r *postmaster.Run, dial probeDia
 	go func() {
 		defer close(o.done)
 		conn, err := dial(ctx, e.inst, r)
-		if o.err = err; err == nil {
+		o.err = err
+		if err == nil {
 			o.probe = &probe{engine: e, run: r, conn: conn}
 		}
 	}()

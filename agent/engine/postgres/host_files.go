@@ -26,7 +26,8 @@ func (f *follower) readOwn() error {
 	switch {
 	case err != nil:
 	case !empty:
-		if f.own, err = hostfiles.ReadOwnFiles(f.inst); err != nil && f.reclone {
+		f.own, err = hostfiles.ReadOwnFiles(f.inst)
+		if err != nil && f.reclone {
 			f.log.Warn("the clone takes the primary's files for those that are unreadable here", slog.Any("error", err))
 			return nil
 		}
@@ -65,7 +66,7 @@ const stashCopiedMark = "/.witness-copied"
 // clearStash deletes the stash of a rewind, or renames it if it may have the only copy of a file.
 func (e *Engine) clearStash() error {
 	stash := e.cfg.DataDir + hostfiles.StashSuffix
-	if empty, err := filesys.EmptyDir(stash); err == nil && empty || filesys.Exists(stash+stashCopiedMark) {
+	if empty, err := filesys.EmptyDir(stash); (err == nil && empty) || filesys.Exists(stash+stashCopiedMark) {
 		return os.RemoveAll(stash)
 	}
 	saved := stash + "-" + datadir.Timestamp()
@@ -93,7 +94,9 @@ func (f *follower) formerDir() string {
 // restoreLayout gives a clone or a rewound directory everything that belongs to this host. Only the configuration is
 // required: the old copy may be damaged, and keeps what cannot be copied.
 func (f *follower) restoreLayout(files *dbuser.Files) (err error) {
-	own, from, stash := f.own, f.formerDir(), f.cfg.DataDir+hostfiles.StashSuffix
+	own := f.own
+	from := f.formerDir()
+	stash := f.cfg.DataDir + hostfiles.StashSuffix
 	if _, ok := own.FromSetup(); ok {
 		if own, err = own.MergePrimary(files, from); err != nil {
 			return err

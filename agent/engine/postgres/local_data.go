@@ -49,7 +49,8 @@ func (e *Engine) ListLocalData(ctx context.Context, q engine.LocalDataQuery) (fo
 // of marks does not prove that, because an accepted loss voids them. The absence of the restart gate does, but a stop
 // or an attempt that fails installs the gate, so a file carries the fact to the next attempt.
 func (e *Engine) adoptOrStartKeepingRows(ctx context.Context, peer engine.Peer) (*postmaster.Run, error) {
-	file, isFirstAttempt := e.inst.StateFile(agentfile.FirstStart), !e.inst.HasGate()
+	file := e.inst.StateFile(agentfile.FirstStart)
+	isFirstAttempt := !e.inst.HasGate()
 	running, _ := e.currentRun() // adoptOrStart reports the error.
 	// A failover to the agent's running mirror must not wait for the state directory.
 	mayStart := running == nil || !running.Governed()
@@ -110,7 +111,8 @@ func (e *Engine) listFilledTables(
 	databases, err := e.warningConn.Query(ctx, r,
 		"select oid, datname from pg_database where datconnlimit <> -2 order by 2")
 	for _, row := range databases {
-		candidates, database := relations[row.Text(0)], row.Text(1)
+		candidates := relations[row.Text(0)]
+		database := row.Text(1)
 		if len(candidates) == 0 || isDisposable(database+".*") {
 			continue
 		}
@@ -138,7 +140,8 @@ const unloggedRelationsSQL = `select nspname || '.' || relname,
 	order by 1`
 
 func (e *Engine) listFilledIn(
-	ctx context.Context, r *postmaster.Run, database string, files []instance.UnloggedRelation, isDisposable func(string) bool,
+	ctx context.Context, r *postmaster.Run, database string, files []instance.UnloggedRelation,
+	isDisposable func(string) bool,
 ) (tables []string, err error) {
 	beside := &instance.Instance{Cfg: e.inst.Cfg, User: e.inst.User, Log: e.inst.Log}
 	beside.Cfg.Database = database
@@ -151,7 +154,8 @@ func (e *Engine) listFilledIn(
 	defer sqlconn.CloseConn(ctx, conn)
 	var tablespaces, filenodes []string
 	for _, file := range files {
-		tablespaces, filenodes = append(tablespaces, file.Tablespace), append(filenodes, file.Filenode)
+		tablespaces = append(tablespaces, file.Tablespace)
+		filenodes = append(filenodes, file.Filenode)
 	}
 	rows, err := sqlconn.Query(ctx, conn, unloggedRelationsSQL,
 		"{"+strings.Join(tablespaces, ",")+"}", "{"+strings.Join(filenodes, ",")+"}")

@@ -27,7 +27,8 @@ func (e *Engine) probeLocalReplication(ctx context.Context, r *postmaster.Run, c
 	if err != nil || len(rows) == 0 {
 		return
 	}
-	h, loaded := &e.health, rows[0].Text(0)
+	h := &e.health
+	loaded := rows[0].Text(0)
 	h.mu.Lock()
 	admitted := h.rulesLoaded == loaded
 	h.mu.Unlock()
@@ -40,7 +41,8 @@ func (e *Engine) probeLocalReplication(ctx context.Context, r *postmaster.Run, c
 	switch {
 	case h.run != r.ID:
 	case err == nil:
-		h.rulesLoaded, h.replicationErr = loaded, nil
+		h.rulesLoaded = loaded
+		h.replicationErr = nil
 	case sqlconn.LockedOut(err):
 		h.replicationErr = err
 	}
@@ -87,7 +89,7 @@ func (e *Engine) checkLoginsForSwitchover(ctx context.Context, r *postmaster.Run
 	defer cancel()
 	err := e.tryReplication(ctx, peer)
 	found, ok := errors.AsType[*warning.PartnerError](err)
-	if errors.Is(err, engine.ErrLoginRefused) || ok && found.Kind == warning.ReplicationLoginRefused {
+	if errors.Is(err, engine.ErrLoginRefused) || (ok && found.Kind == warning.ReplicationLoginRefused) {
 		return fmt.Errorf("this host could not rejoin as the mirror of %s: %w", peer.Host, err)
 	}
 	return nil

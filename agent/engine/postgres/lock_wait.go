@@ -48,7 +48,8 @@ func (e *Engine) lockWarnings(ctx context.Context, r *postmaster.Run, blocksChec
 			holders := e.inst.DescribeLockHolders(ctx, r, e.writeConn)
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			if lock.holders = holders; holders == "" {
+			lock.holders = holders
+			if holders == "" {
 				// A login to template1 may be waiting too, and each further one would take a connection.
 				lock.searchAt = clock.Now().Add(time.Hour)
 			}

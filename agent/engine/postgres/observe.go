@@ -69,7 +69,8 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 }
 
 func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
-	state, began := engine.State{}, clock.Now()
+	state := engine.State{}
+	began := clock.Now()
 	e.mu.Lock()
 	state.Step = e.step
 	e.mu.Unlock()
@@ -90,8 +91,12 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 			err = e.observePaired(ctx, r, &state)
 		}
 		if e.hasExited(r) { // The server exited during the check.
-			r, state.Running, state.Run, state.Role = nil, false, "", engine.RoleNone
-			state.Warnings, state.History = nil, nil
+			r = nil
+			state.Running = false
+			state.Run = ""
+			state.Role = engine.RoleNone
+			state.Warnings = nil
+			state.History = nil
 		}
 	}
 	if r == nil {
@@ -125,10 +130,12 @@ func (e *Engine) observePaired(ctx context.Context, r *postmaster.Run, state *en
 	err := e.observeServer(ctx, r, state)
 	if errors.Is(err, sqlconn.ErrLocked) { // A later query of the check has waited.
 		*state = before
-		state.Running, state.Run = true, r.ID
+		state.Running = true
+		state.Run = r.ID
 		err = e.observeRefused(ctx, err, state)
 	} else if err == nil && state.Refused == "" {
-		e.health.answered.run, e.health.answered.notPromotable = r.ID, state.NotPromotable
+		e.health.answered.run = r.ID
+		e.health.answered.notPromotable = state.NotPromotable
 	}
 	if err == nil && state.Role != engine.RoleNone {
 		e.observeHealth(ctx, r, state)
@@ -172,16 +179,18 @@ func (e *Engine) observeFiles(ctx context.Context, state *engine.State) error {
 
 // observeServer fills in the state by querying the server.
 func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *engine.State) error {
-	state.Running, state.Run = true, r.ID
+	state.Running = true
+	state.Run = r.ID
 	if p, err := process.Read(r.PID); err == nil && p.Suspended() {
 		return fmt.Errorf("%w: process %d of the server is suspended", engine.ErrHung, r.PID)
 	}
 	e.mu.Lock()
-	receiver, proof := e.receiver, e.proof
+	receiver := e.receiver
+	proof := e.proof
 	e.mu.Unlock()
 	rows, err := e.observeConn.Query(ctx, r, observeSQL, receiver)
 	// A server that is being stopped first rejects connections, then closes its sockets before it exits.
-	if errors.Is(err, sqlconn.ErrNotReady) || err != nil && r.Asked.Load() && ctx.Err() == nil {
+	if errors.Is(err, sqlconn.ErrNotReady) || (err != nil && r.Asked.Load() && ctx.Err() == nil) {
 		if state.NotPromotable == "" && e.archiving.Load() == 0 {
 			state.NotPromotable = err.Error()
 		}
@@ -206,13 +215,16 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	e.health.progress.segmentSize.Store(wal.Dir.SegmentSize)
 	state.SystemID, state.ServerVersion = wal.SystemID, row.Text(16)
 	e.health.setPreAuthDelay(time.Duration(pgconf.WholeNumber(row.Text(15))) * time.Second)
-	if wal.Timeline, err = e.timelineOf(ctx, r, row[2], at); err != nil {
+	wal.Timeline, err = e.timelineOf(ctx, r, row[2], at)
+	if err != nil {
 		return err
 	}
-	wal.Flushed, wal.Writing = at, row[2] != nil
+	wal.Flushed = at
+	wal.Writing = row[2] != nil
 	timeline := cmp.Or(wal.Timeline, wal.Checkpointed) // Good enough to display.
 	state.Position = pgwal.Point{Timeline: timeline, At: at}.Position()
-	if state.Role = engine.RolePrimary; row.Bool(0) {
+	state.Role = engine.RolePrimary
+	if row.Bool(0) {
 		state.Role = engine.RoleMirror
 	}
 	e.observeReplicas(ctx, r, row[25:], state)
@@ -283,7 +295,8 @@ func (e *Engine) observeStandby(
 		return err
 	}
 	state.Replayed = pgwal.Point{Timeline: end.Timeline, At: replayed}.Position()
-	if wal.Replayed = replayed; row.Bool(12) {
+	wal.Replayed = replayed
+	if row.Bool(12) {
 		wal.Flushed = 0
 	}
 	sample := standbySample{End: e.walEnd.ObserveServer(ctx, wal), replayed: replayed}
@@ -296,7 +309,9 @@ func (e *Engine) observeStandby(
 	}
 	replay := replaySample{replayed: replayed, received: end.At, fresh: row.Bool(12), paused: row.Bool(13)}
 	if r.Managed && row.Bool(17) {
-		replay.received, replay.fresh = replayed, false // A delayed replica's backlog is intended.
+		// A delayed replica's backlog is intended.
+		replay.received = replayed
+		replay.fresh = false
 	}
 	if err := e.observeReplay(ctx, r, replay, state); err != nil {
 		return err
@@ -313,7 +328,8 @@ func (e *Engine) observeStandby(
 
 // observeRefused fills in what the files show about a server that rejects the agent's login.
 func (e *Engine) observeRefused(ctx context.Context, refused error, state *engine.State) error {
-	state.Refused, e.health.checkLocked = refused.Error(), errors.Is(refused, sqlconn.ErrLocked)
+	state.Refused = refused.Error()
+	e.health.checkLocked = errors.Is(refused, sqlconn.ErrLocked)
 	switch last := e.health.answered; {
 	case !e.health.checkLocked:
 		state.NotPromotable = cmp.Or(state.NotPromotable, state.Refused)

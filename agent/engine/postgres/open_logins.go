@@ -38,12 +38,15 @@ type loadedRules struct {
 func (l *loadedRules) update(inFile checks.NetworkRules, lastReload sqlconn.Row) (checks.NetworkRules, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	reloaded, hasErrors, isEdited := lastReload.Text(0), lastReload.Bool(1), lastReload.Bool(2)
+	reloaded := lastReload.Text(0)
+	hasErrors := lastReload.Bool(1)
+	isEdited := lastReload.Bool(2)
 	wasReloaded := l.reloaded != "" && reloaded != l.reloaded
 	isLoaded := wasReloaded || (l.reloaded == "" && !isEdited)
 	l.reloaded = reloaded
 	if isLoaded && !hasErrors {
-		l.rules, l.isKnown = inFile, true
+		l.rules = inFile
+		l.isKnown = true
 	}
 	if !l.isKnown {
 		return l.rules, fmt.Errorf("%w: correct any error in pg_hba.conf, and reload", engine.ErrRulesNotLoaded)

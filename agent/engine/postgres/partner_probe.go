@@ -68,7 +68,8 @@ func (e *Engine) probeRewind(ctx context.Context, peer engine.Peer) error {
 	}
 	effect := "would need a clone"
 	if !e.cfg.Rejoin.AllowClone || p.cloneBlocked.Load() {
-		found.Kind, effect = warning.RejoinImpossible, "cannot be cloned either, so it could not rejoin"
+		found.Kind = warning.RejoinImpossible
+		effect = "cannot be cloned either, so it could not rejoin"
 	}
 	found.Text = fmt.Sprintf("%s refuses pg_rewind, and this host %s after a failover: %v", peer.Host, effect, refusal)
 	return found
@@ -99,16 +100,20 @@ func (p *rewindProbe) latest(address string, try func() (refused bool, err error
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.address != address {
-		p.address, p.interval, p.refusal = address, 0, nil
+		p.address = address
+		p.interval = 0
+		p.refusal = nil
 	} else if clock.Now().Before(p.next) {
 		return p.refusal
 	}
 	refused, err := try()
 	switch {
 	case err == nil:
-		p.refusal, p.interval = nil, 0
+		p.refusal = nil
+		p.interval = 0
 	case refused:
-		p.refusal, p.interval = err, min(2*p.interval, maxRefusedRewindInterval)
+		p.refusal = err
+		p.interval = min(2*p.interval, maxRefusedRewindInterval)
 	default:
 		p.interval = min(2*p.interval, maxFailedRewindInterval)
 	}

@@ -22,12 +22,14 @@ type progressState struct {
 // ReadProgress implements [engine.ProgressReader]. It looks for commit records in the WAL files, because the WAL also
 // grows while no client gets anything done.
 func (e *Engine) ReadProgress(ctx context.Context) (hosthealth.Progress, error) {
-	r, p := e.lastRun(), &e.health.progress
+	r := e.lastRun()
+	p := &e.health.progress
 	if r == nil || !r.CanWork() {
 		return hosthealth.NoProgress, engine.ErrHung
 	}
 	if p.run != r.ID {
-		p.run, p.commits = r.ID, pgwal.CommitScanner{}
+		p.run = r.ID
+		p.commits = pgwal.CommitScanner{}
 	}
 	var committed, writesMuch bool
 	if h, size := e.walEnd.Last(r.ID).History, p.segmentSize.Load(); h != nil && size > 0 {

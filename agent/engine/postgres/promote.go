@@ -67,7 +67,8 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	e.stopCopyCheck()
 	return e.runExclusive(ctx, "promote", func(ctx context.Context) error {
 		began := clock.Now()
-		e.applyDelay, e.incident = 0, incident{}
+		e.applyDelay = 0
+		e.incident = incident{}
 		err := e.promotePlan.Run(ctx, a)
 		a.stopTerminating()
 		if err != nil {
@@ -103,7 +104,8 @@ func (e *Engine) startForPromotion(ctx context.Context, a *attempt) (err error) 
 	if err := e.checkSystemID(ctx, a); err != nil {
 		return err
 	}
-	if a.run, err = e.adoptOrStartKeepingRows(ctx, a.peer); err != nil {
+	a.run, err = e.adoptOrStartKeepingRows(ctx, a.peer)
+	if err != nil {
 		return err
 	}
 	if err := unlessLocked(e.queryRole, e.readRoleFromFiles)(ctx, a); err != nil {

@@ -29,7 +29,8 @@ func unlessLocked(usual, alternative supervisor.Func[*attempt]) supervisor.Func[
 	return func(ctx context.Context, a *attempt) error {
 		if !a.isLocked {
 			err := usual(ctx, a)
-			if a.isLocked = errors.Is(err, sqlconn.ErrLocked); !a.isLocked {
+			a.isLocked = errors.Is(err, sqlconn.ErrLocked)
+			if !a.isLocked {
 				return err
 			}
 		}
@@ -43,7 +44,8 @@ func (e *Engine) readRoleFromFiles(ctx context.Context, a *attempt) error {
 	if err != nil {
 		return err
 	}
-	if a.wasStandby = !c.LastPrimary(); !a.wasStandby {
+	a.wasStandby = !c.LastPrimary()
+	if !a.wasStandby {
 		return sqlconn.ErrLocked
 	}
 	return nil
@@ -103,7 +105,7 @@ func (e *Engine) signalPromotion(ctx context.Context, a *attempt) error {
 	}
 	for {
 		recovering, err := e.actionConn.InRecovery(ctx, a.run)
-		if errors.Is(err, sqlconn.ErrLocked) || err == nil && recovering {
+		if errors.Is(err, sqlconn.ErrLocked) || (err == nil && recovering) {
 			err = postmaster.Pause(ctx)
 		} else if err == nil {
 			return nil

@@ -59,7 +59,8 @@ func (e *Engine) dryRun(ctx context.Context, r *postmaster.Run, role engine.Role
 	a := &attempt{run: r, ask: e.checkConn.Bind(r)}
 	var err error
 	var durability []engine.Warning
-	if a.files, err = checks.ReadConfigRows(ctx, a.ask); err == nil {
+	a.files, err = checks.ReadConfigRows(ctx, a.ask)
+	if err == nil {
 		durability, err = checks.ServerDurabilityWarnings(ctx, a.ask, a.files, role == engine.RolePrimary)
 	}
 	if err != nil {
@@ -116,7 +117,8 @@ func (e *Engine) cancelDeferred() {
 
 // stopDeferred stops the deferred steps, so that they cannot recreate what the caller removes.
 func (e *Engine) stopDeferred(ctx context.Context) error {
-	if e.cancelDeferred(); !e.afterPromote.Stop(ctx) || !e.afterRelease.Stop(ctx) {
+	e.cancelDeferred()
+	if !e.afterPromote.Stop(ctx) || !e.afterRelease.Stop(ctx) {
 		return fmt.Errorf("wait for background work to end: %w", context.Cause(ctx))
 	}
 	return nil

@@ -57,7 +57,8 @@ func (e *Engine) latestScan(ctx context.Context, r *postmaster.Run, s *fileScan,
 	s.last, _ = s.poller.Latest(ctx, background.Check[scanResult]{
 		Interval: interval, Timeout: scanTimeout, StaleTimeout: scanTimeout, Start: e.checkStarter(r.Gone),
 		Run: func(ctx context.Context) (result scanResult) {
-			if result.RejoinFiles, result.err = checks.ScanRejoinFiles(ctx, e.inst, full); full && result.err == nil {
+			result.RejoinFiles, result.err = checks.ScanRejoinFiles(ctx, e.inst, full)
+			if full && result.err == nil {
 				result.layout, result.prunable, result.err = e.measureClone(ctx)
 			}
 			if !r.Alive() { // A rejoin may have moved the directory.
@@ -73,11 +74,13 @@ func (e *Engine) latestScan(ctx context.Context, r *postmaster.Run, s *fileScan,
 func (e *Engine) rejoinWarnings(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
-	quick, full := e.latestScan(ctx, r, &e.quickScan, false), e.latestScan(ctx, r, &e.fullScan, true)
+	quick := e.latestScan(ctx, r, &e.quickScan, false)
+	full := e.latestScan(ctx, r, &e.fullScan, true)
 	found, err := checks.SenderWarnings(ctx, ask)
 	found = append(found, checks.FileWarnings(e.inst, slices.Concat(quick.Inaccessible, full.Inaccessible))...)
 	why := e.findCloneObstacle(full)
-	if e.health.rewind.cloneBlocked.Store(why != ""); why != "" {
+	e.health.rewind.cloneBlocked.Store(why != "")
+	if why != "" {
 		found = append(found, warning.CloneImpossible.With("this host could not be cloned again: "+why,
 			"a clone is written beside the old data; provide for that before a rejoin needs it"))
 	}
@@ -89,7 +92,8 @@ func (e *Engine) findCloneObstacle(scan scanResult) string {
 	if scan.layout.size == 0 {
 		return ""
 	}
-	layout, parent := scan.layout, filepath.Dir(e.cfg.DataDir)
+	layout := scan.layout
+	parent := filepath.Dir(e.cfg.DataDir)
 	dropped := func(t tablespace) bool { return !filesys.Exists(e.inst.Path("pg_tblspc/" + t.oid)) }
 	layout.spaces = slices.DeleteFunc(slices.Clone(layout.spaces), dropped)
 	needs := layout.requiredSpace(parent)
@@ -181,7 +185,7 @@ func (f *follower) checkOwnData(ctx context.Context, data engine.Data, why strin
 	if err != nil && !f.reclone && filesys.Exists(f.inst.Path(controlFile)) {
 		return fmt.Errorf("%w; %s", err, recloneRemedy)
 	}
-	if err != nil || own.Damaged && f.reclone {
+	if err != nil || (own.Damaged && f.reclone) {
 		own.SystemID = pgwal.FindSystemID(f.inst.Path("pg_wal"))
 	}
 	if own.SystemID != "" && own.SystemID != f.systemID {
@@ -223,7 +227,8 @@ func (e *Engine) measureClone(ctx context.Context) (layout cloneLayout, prunable
 	links, errLinks := instance.OwnTablespaces(e.cfg.DataDir)
 	for oid, target := range links {
 		t := tablespace{oid: oid, size: measure("pg_tblspc/" + oid), base: ownSuffixes().ReplaceAllString(target, "")}
-		layout.spaces, layout.size = append(layout.spaces, t), layout.size+t.size
+		layout.spaces = append(layout.spaces, t)
+		layout.size = layout.size + t.size
 	}
 	doomed, _, err := e.prunableDirs()
 	return layout, instance.DiskUsage(doomed...), cmp.Or(ctx.Err(), errLinks, err)

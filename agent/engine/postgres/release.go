@@ -127,7 +127,8 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 	coming := e.openProbe(ctx, r, dialProbeAwayFromSlots)
 	defer coming.close(ctx)
 	var done <-chan error // of the probe's commit, once it has connected
-	connected, probePID := coming.done, uint32(0)
+	connected := coming.done
+	probePID := uint32(0)
 	pause := time.NewTimer(cancelWaitsDelay)
 	defer pause.Stop()
 	var canceledIDs []string
@@ -142,7 +143,9 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 			if err != nil {
 				return err
 			}
-			connected, done, probePID = nil, p.commit(ctx), p.conn.PID()
+			connected = nil
+			done = p.commit(ctx)
+			probePID = p.conn.PID()
 			continue
 		case err := <-done:
 			coming.probe.done = nil
@@ -159,7 +162,8 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 		if err != nil {
 			return fmt.Errorf("release waiting commits: %w", err)
 		}
-		canceledIDs, cancelled = waiting, cancelled+n
+		canceledIDs = waiting
+		cancelled = cancelled + n
 		pause.Reset(cancelWaitsInterval)
 	}
 }

@@ -101,7 +101,8 @@ func (e *Engine) rewriteRunFile(ctx context.Context, r *postmaster.Run, s pgconf
 // applySettings changes a running server's settings and waits until they are in effect.
 func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.RunSettings) error {
 	var err error
-	if s.Logical, err = checks.LogicalSettings(ctx, e.inst, r, e.actionConn.Bind(r), s.Commits); err != nil {
+	s.Logical, err = checks.LogicalSettings(ctx, e.inst, r, e.actionConn.Bind(r), s.Commits)
+	if err != nil {
 		return err
 	}
 	if r.Adopted.Load() {
@@ -284,14 +285,17 @@ func (e *Engine) editRunFile(edit func(string) string) error {
 // changed.
 func (e *Engine) noteConfigRows(ctx context.Context, r *postmaster.Run, files checks.ConfigRows) {
 	own := pgconf.Format(files.Administrators(e.cfg.DataDir))
-	valid, state := r.RunNote()+own, fmt.Sprint(files)
+	valid := r.RunNote() + own
+	state := fmt.Sprint(files)
 	// A frozen run file includes none of the administrator's lines.
 	usable := r.Managed && own != "" && files.Loadable()
 	k := &e.known
 	k.mu.Lock()
-	changed, save := k.state != "" && k.state != state, usable && k.valid != valid
+	changed := k.state != "" && k.state != state
+	save := usable && k.valid != valid
 	// A row for a syntax error has no setting.
-	k.seen, k.state = own+files.FirstError(func(checks.ConfigRow) bool { return true }), state
+	k.seen = own + files.FirstError(func(checks.ConfigRow) bool { return true })
+	k.state = state
 	if save {
 		k.valid = valid
 	}

@@ -54,10 +54,13 @@ func (a *applyTracker) addSample(run string, end, replayed pgwal.LSN, at time.Ti
 		*a = applyTracker{run: run, goal: end, at: at}
 	case replayed >= a.goal:
 		// A mirror that finally reaches an old goal may still be far behind.
-		if a.late = took > applyTimeout; !a.late {
-			a.waited, a.commits = false, nil
+		a.late = took > applyTimeout
+		if !a.late {
+			a.waited = false
+			a.commits = nil
 		}
-		a.goal, a.at = end, at
+		a.goal = end
+		a.at = at
 	case took > applyTimeout:
 		a.late = true
 	}
@@ -117,7 +120,8 @@ func (a *applyTracker) recordWaiters(rows []sqlconn.Row, flushed pgwal.LSN, at t
 		}
 		c, known := a.commits[name]
 		if !known {
-			if c.end, err = pgwal.ParseLSN(row.Text(1)); err != nil {
+			c.end, err = pgwal.ParseLSN(row.Text(1))
+			if err != nil {
 				return err
 			}
 		}

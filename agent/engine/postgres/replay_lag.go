@@ -67,15 +67,24 @@ type replaySample struct {
 func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample replaySample, state *engine.State) error {
 	s := &e.replay
 	if s.run != r.ID {
-		s.run, s.replayed, s.moved, s.idle, s.replays = r.ID, 0, clock.Now(), 0, pgwal.ReplayRate{}
-		s.goal, s.stalled = 0, ""
+		s.run = r.ID
+		s.replayed = 0
+		s.moved = clock.Now()
+		s.idle = 0
+		s.replays = pgwal.ReplayRate{}
+		s.goal = 0
+		s.stalled = ""
 	}
 	left := int64(max(sample.received, sample.replayed) - sample.replayed)
 	if sample.replayed != s.replayed || left == 0 {
-		s.replayed, s.moved, s.stalled = sample.replayed, clock.Now(), ""
+		s.replayed = sample.replayed
+		s.moved = clock.Now()
+		s.stalled = ""
 	}
 	stood := clock.Now().Sub(s.moved)
-	why, waits := "", sample.paused // waits means that a promotion would end the wait
+	// waits means that a promotion would end the wait.
+	why := ""
+	waits := sample.paused
 	switch {
 	case sample.paused:
 		low, err := e.inst.TooLow(ctx, e.observeConn.Bind(r))
@@ -98,7 +107,8 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 		waits = doing.held
 		// A replay may wait for the rest of a record, but not again after more has arrived.
 		waitsForRest := doing.idle && s.idle <= sample.replayed
-		if s.stalled = ""; stood >= replayStallTimeout && !doing.held && !waitsForRest && !sample.fresh {
+		s.stalled = ""
+		if stood >= replayStallTimeout && !doing.held && !waitsForRest && !sample.fresh {
 			s.stalled = doing.what
 		}
 		switch {
@@ -121,7 +131,8 @@ func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample re
 	state.ServeIn = s.replays.EstimateDuration(left)
 	s.late.Store(state.ServeIn > maxPromotionDelay)
 	if sample.replayed >= s.goal || left == 0 || waits {
-		s.goal, s.goalAt = sample.received, clock.Now()
+		s.goal = sample.received
+		s.goalAt = clock.Now()
 	}
 	state.Warnings = append(state.Warnings, s.stallWarnings()...)
 	state.Warnings = append(state.Warnings, backlogWarnings(max(state.ServeIn, clock.Since(s.goalAt)))...)
@@ -188,7 +199,8 @@ func (e *Engine) readStartupActivity(ctx context.Context, r *postmaster.Run) (st
 	if err != nil || len(rows) == 0 {
 		return startupActivity{}, err
 	}
-	kind, event := rows[0].Text(0), rows[0].Text(1)
+	kind := rows[0].Text(0)
+	event := rows[0].Text(1)
 	d := startupActivity{what: "waits for " + event}
 	switch {
 	case event == "":

@@ -252,7 +252,7 @@ func (e *Engine) ensureOpts(files *dbuser.Files) error {
 		line += ` "-c" "config_file=` + e.cfg.ConfigFile + `"`
 	}
 	have, err := files.Root.ReadFile("postmaster.opts")
-	if errors.Is(err, fs.ErrNotExist) || err == nil && string(have) == line+"\n" {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && string(have) == line+"\n") {
 		return nil
 	}
 	if err != nil {

@@ -24,7 +24,8 @@ const controlFile = "global/pg_control"
 // directory is used again without having been rewound.
 func (f *follower) prepareTarget(ctx context.Context, files *dbuser.Files) (undo func() error, err error) {
 	// pg_rewind would delete the host's logs and other files, or replace them with the partner's.
-	dir, stash := files.Root.Name(), f.cfg.DataDir+hostfiles.StashSuffix
+	dir := files.Root.Name()
+	stash := f.cfg.DataDir + hostfiles.StashSuffix
 	if err := errors.Join(f.clearStash(), os.Mkdir(stash, 0o700)); err != nil {
 		return func() error { return nil }, err
 	}
@@ -61,7 +62,8 @@ func (e *Engine) commonWALDir() string {
 // common checkpoint began, which under load is many segments before the record that pg_rewind preserves. Often these
 // segments are not needed, so a failure is only logged.
 func (f *follower) protectCommonWAL(ctx context.Context, dir string) (restore func()) {
-	wal, links := filepath.Join(dir, "pg_wal"), f.commonWALDir()
+	wal := filepath.Join(dir, "pg_wal")
+	links := f.commonWALDir()
 	var names []string
 	size := pgwal.LSN(f.lost.SegmentSize)
 	err := errors.Join(os.RemoveAll(links), os.Mkdir(links, 0o700), os.Lchown(links, f.user.UID, f.user.GID))

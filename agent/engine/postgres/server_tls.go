@@ -214,7 +214,8 @@ func (e *Engine) turnTLSOn(
 		}
 	}
 	// Settings that fail at a reload would keep the server from starting.
-	s.FailedFor, s.FailedAt = attempt, clock.Now()
+	s.FailedFor = attempt
+	s.FailedAt = clock.Now()
 	if err := e.withdrawTLS(r); err != nil {
 		return err
 	}
@@ -237,7 +238,8 @@ func (e *Engine) writeTLSFile() error {
 	}
 	certificate, key, isUsable := e.findConfiguredCertificate()
 	if !isUsable {
-		certificate, key = store.CertificateFile(), store.KeyFile()
+		certificate = store.CertificateFile()
+		key = store.KeyFile()
 	}
 	return store.WriteFile(e.tlsFile(), []byte(pgconf.TLSText(certificate, key)))
 }
@@ -299,7 +301,9 @@ func (e *Engine) maintainTLS(ctx context.Context, r *postmaster.Run, ask sqlconn
 		return err
 	}
 	own := e.inst.Certificates().CertificateFile()
-	isOn, file, isStandby := rows[0].Bool(0), rows[0].Text(1), rows[0].Bool(2)
+	isOn := rows[0].Bool(0)
+	file := rows[0].Text(1)
+	isStandby := rows[0].Bool(2)
 	isExpected := filesys.Exists(own) || (isStandby && e.inst.HasPinnedPartner())
 	switch {
 	case isOn && (hasFile || file == own) && e.checkTLSChoice() == nil:

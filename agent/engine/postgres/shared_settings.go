@@ -57,7 +57,8 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 		return state, fmt.Errorf("reset recovery settings: %w", err)
 	}
 	if want != nil {
-		if state.Refused, err = s.applier.Apply(ctx, ask, *want); err != nil {
+		state.Refused, err = s.applier.Apply(ctx, ask, *want)
+		if err != nil {
 			return state, fmt.Errorf("apply the pair's settings: %w", err)
 		}
 		if len(state.Refused) == 0 {
@@ -152,7 +153,7 @@ func (s *sharing) revertSettings(ctx context.Context, want engine.Shared) error 
 			value, known := mine[name]
 			i := slices.IndexFunc(want.Settings, func(one engine.Setting) bool { return strings.EqualFold(one.Name, name) })
 			// Whether these two are safe depends on their value, which only a running server checks.
-			if !known || i >= 0 && (name == settings.PreloadSetting || name == settings.ArchiveSetting) {
+			if !known || (i >= 0 && (name == settings.PreloadSetting || name == settings.ArchiveSetting)) {
 				next = append(next, line...)
 				continue
 			}

@@ -45,12 +45,15 @@ func (e *Engine) foreignSlotWarnings(
 	e.checkCache.slotIdle = map[string]time.Time{}
 	var all []engine.Warning
 	for _, row := range rows {
-		name, physical, pinned := row.Text(0), row.Bool(1), row.Bool(2)
+		name := row.Text(0)
+		physical := row.Bool(1)
+		pinned := row.Bool(2)
 		idle, known := before[name]
 		if !known {
 			idle = clock.Now()
 		}
-		if e.checkCache.slotIdle[name] = idle; clock.Since(idle) < slotIdleDelay {
+		e.checkCache.slotIdle[name] = idle
+		if clock.Since(idle) < slotIdleDelay {
 			continue
 		}
 		held, _ := strconv.ParseInt(row.Text(3), 10, 64)

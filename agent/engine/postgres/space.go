@@ -41,7 +41,8 @@ func (f *follower) queryLayout(ctx context.Context) (cloneLayout, error) {
 		return sqlconn.Query(ctx, conn, sql, args...)
 	}
 	s := cloneLayout{}
-	if s.spaces, err = f.primaryTablespaces(ctx, ask); err != nil {
+	s.spaces, err = f.primaryTablespaces(ctx, ask)
+	if err != nil {
 		return cloneLayout{}, err
 	}
 	rows, err := ask(ctx, `select coalesce(sum(case when may then pg_database_size(oid) end), 0)::bigint, bool_and(may)
@@ -51,7 +52,8 @@ func (f *follower) queryLayout(ctx context.Context) (cloneLayout, error) {
 		f.log.InfoContext(ctx, "could not determine the clone's size", slog.Any("error", err))
 		return s, ctx.Err()
 	}
-	if s.size, err = strconv.ParseInt(rows[0].Text(0), 10, 64); err != nil {
+	s.size, err = strconv.ParseInt(rows[0].Text(0), 10, 64)
+	if err != nil {
 		return cloneLayout{}, fmt.Errorf("size of the databases at %s: %w", f.peer.Host, err)
 	}
 	return s, nil

@@ -175,8 +175,8 @@ func (e *Engine) awaitReaped(ctx context.Context) error {
 		if err != nil {
 			return nil // Missing or invalid; PostgreSQL handles that itself.
 		}
-		if p, err := process.Read(file.PID); err != nil || !e.ownsProcess(file.PID) || !p.Dead() &&
-			!process.IsExiting(file.PID) {
+		if p, err := process.Read(file.PID); err != nil || !e.ownsProcess(file.PID) || (!p.Dead() &&
+			!process.IsExiting(file.PID)) {
 			return nil // Gone, or another process, which PostgreSQL handles itself.
 		}
 		if err := postmaster.Pause(ctx); err != nil {
@@ -202,7 +202,8 @@ func (e *Engine) serverCommand(output *os.File, more []pgconf.Setting) *exec.Cmd
 	cmd.Env = slices.DeleteFunc(e.inst.Environment(), func(v string) bool { return strings.HasPrefix(v, "LANGUAGE=") })
 	// Backends must not inherit the agent's protection from the OOM killer.
 	cmd.Env = append(cmd.Env, "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0")
-	cmd.Stdout, cmd.Stderr = output, output
+	cmd.Stdout = output
+	cmd.Stderr = output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: dbuser.AwaitCredential(e.user), Setsid: true}
 	return cmd
 }

@@ -114,7 +114,9 @@ func (e *Engine) gateIfData() error {
 func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 	graceEnds := time.NewTimer(grace)
 	defer graceEnds.Stop()
-	force, killed := grace == 0, map[int]uint64{} // the start time of each PID that was sent SIGKILL
+	// The start time of each PID that was sent SIGKILL.
+	force := grace == 0
+	killed := map[int]uint64{}
 	mayRun := func(p process.Process) bool { return killed[p.PID] != p.Started || !p.Uninterruptible() }
 	for {
 		left, err := postmaster.ServerProcesses(e.cfg.DataDir)
@@ -141,9 +143,11 @@ func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 		if !slices.ContainsFunc(all, mayRun) {
 			interval = stuckInterval
 		}
-		signal, whom := unix.SIGQUIT, left.Masters
+		signal := unix.SIGQUIT
+		whom := left.Masters
 		if force {
-			signal, whom = unix.SIGKILL, all
+			signal = unix.SIGKILL
+			whom = all
 		}
 		for _, p := range whom {
 			if err := p.Signal(signal); err != nil {

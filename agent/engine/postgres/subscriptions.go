@@ -82,7 +82,9 @@ func (e *Engine) subscriptionWarnings(ctx context.Context, r *postmaster.Run, st
 // checkSubscriptions changes the subscriptions that have the default, and stores the result. It includes disabled ones,
 // which are then safe from their first row on.
 func (e *Engine) checkSubscriptions(ctx context.Context, r *postmaster.Run) error {
-	s, ask, began := &e.subscriptions, e.warningConn.Bind(r), clock.Now()
+	s := &e.subscriptions
+	ask := e.warningConn.Bind(r)
+	began := clock.Now()
 	all, err := checks.ListSubscriptions(ctx, ask)
 	if err != nil {
 		return err
@@ -105,7 +107,8 @@ func (e *Engine) checkSubscriptions(ctx context.Context, r *postmaster.Run) erro
 	}
 	next := &subscriptionCheck{commitCheck: commitCheck{r.ID, began, e.checker.SubscriptionWarnings(left)}}
 	if last := s.latest.Load(); last != nil && last.run == r.ID {
-		next.altered, next.alteredAt = last.altered, last.alteredAt
+		next.altered = last.altered
+		next.alteredAt = last.alteredAt
 	}
 	if len(altered) > 0 {
 		next.altered = slices.Concat(next.altered, e.checker.SubscriptionWarnings(altered))

@@ -206,7 +206,7 @@ func (e *Engine) relinkTablespace(dataDir, oid, target string) error {
 func (e *Engine) removeClone(dir string) error {
 	mark := e.readCloneMark(dir)
 	return e.removeData(dir, func(target string) bool {
-		return ownSuffixes().MatchString(target) || mark != "" && e.readCloneMark(target) == mark
+		return ownSuffixes().MatchString(target) || (mark != "" && e.readCloneMark(target) == mark)
 	})
 }
 

@@ -47,7 +47,8 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 			return err
 		}
 		if len(waiting) != left {
-			left, moved = len(waiting), clock.Now()
+			left = len(waiting)
+			moved = clock.Now()
 			e.archiving.Store(int64(max(1, left)))
 		}
 		timeout := archiverTimeout

@@ -88,7 +88,8 @@ func (v *vacater) vacate(ctx context.Context) error {
 	}
 	if r != nil {
 		v.run = r
-		if v.standby, err = v.actionConn.InRecovery(ctx, r); err != nil {
+		v.standby, err = v.actionConn.InRecovery(ctx, r)
+		if err != nil {
 			return err
 		}
 		if v.standby {
@@ -149,11 +150,13 @@ func (v *vacater) recordStart(ctx context.Context) {
 		}
 		defer output.Close()
 		cmd := v.inst.Command(ctx, "pg_ctl", "restart", "--silent", "-D", v.cfg.DataDir) // It repeats the arguments.
-		cmd.Env, cmd.SysProcAttr.Pdeathsig = v.user.EnvironmentWith(environment), 0
+		cmd.Env = v.user.EnvironmentWith(environment)
+		cmd.SysProcAttr.Pdeathsig = 0
 		if len(units) > 0 {
 			cmd = exec.CommandContext(ctx, "systemctl", "restart", units[0])
 		}
-		cmd.Stdout, cmd.Stderr = output, output
+		cmd.Stdout = output
+		cmd.Stderr = output
 		if err := cmd.Run(); err != nil {
 			return fmt.Errorf("start the server again: %s: %w; see %s", cmd, err, log)
 		}

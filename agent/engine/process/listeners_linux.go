@@ -15,11 +15,12 @@ import (
 // Listeners returns the addresses on which a process accepts TCP connections. If they cannot be read, it returns the
 // unspecified address, so that a fence covers all.
 func Listeners(pid int) (addresses []netip.Addr) {
-	proc, all := "/proc/"+strconv.Itoa(pid), []netip.Addr{netip.IPv6Unspecified()}
+	proc := "/proc/" + strconv.Itoa(pid)
+	all := []netip.Addr{netip.IPv6Unspecified()}
 	descriptors, err := os.ReadDir(proc + "/fd")
 	four, errFour := os.ReadFile(proc + "/net/tcp")
 	six, errSix := os.ReadFile(proc + "/net/tcp6")
-	if err != nil || errFour != nil || errSix != nil && !errors.Is(errSix, fs.ErrNotExist) {
+	if err != nil || errFour != nil || (errSix != nil && !errors.Is(errSix, fs.ErrNotExist)) {
 		return all
 	}
 	open := map[string]bool{}

@@ -99,7 +99,8 @@ func (a *Acceptor) Excuses(pid int, wait time.Duration) bool {
 		return false
 	}
 	if newest := tasks[len(tasks)-1]; newest != a.newest {
-		a.newest, a.excused = newest, 0
+		a.newest = newest
+		a.excused = 0
 	}
 	a.excused += wait
 	return a.excused <= hosthealth.ComputingTimeout

@@ -189,11 +189,12 @@ func demoSpec(c *demo.Config) Spec {
 
 // sameSQLServer reports whether two configurations have the same listener or the same service.
 func sameSQLServer(c, other sqlserver.Config) bool {
-	a, b := c.Service, other.Service
+	a := c.Service
+	b := other.Service
 	return sameListener(c.Listen, other.Listen) ||
-		a.Unit != "" && strings.TrimSuffix(a.Unit, ".service") == strings.TrimSuffix(b.Unit, ".service") ||
-		a.WindowsService != "" && strings.EqualFold(a.WindowsService, b.WindowsService) ||
-		len(a.Command) > 0 && slices.Equal(a.Command, b.Command)
+		(a.Unit != "" && strings.TrimSuffix(a.Unit, ".service") == strings.TrimSuffix(b.Unit, ".service")) ||
+		(a.WindowsService != "" && strings.EqualFold(a.WindowsService, b.WindowsService)) ||
+		(len(a.Command) > 0 && slices.Equal(a.Command, b.Command))
 }
 
 func sameListener(a, b string) bool {

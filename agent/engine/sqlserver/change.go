@@ -102,7 +102,8 @@ func (c Change[S]) sendStatements(ctx context.Context, client *Client, s S) (las
 
 // awaitEffect polls until the change is visible or has timed out.
 func (c Change[S]) awaitEffect(ctx context.Context, timeout, longest time.Duration) (S, bool, error) {
-	begun, still := clock.Now(), clock.Now()
+	begun := clock.Now()
+	still := clock.Now()
 	var s S
 	for {
 		seen, err := c.Look(ctx)

@@ -42,7 +42,8 @@ func scanRow(rows *sql.Rows) ([]*sql.ColumnType, []any, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	values, targets := make([]any, len(columns)), make([]any, len(columns))
+	values := make([]any, len(columns))
+	targets := make([]any, len(columns))
 	for n := range values {
 		targets[n] = &values[n]
 	}
@@ -83,7 +84,8 @@ func hideSecrets(err error, secrets []string) error {
 	}
 	hide := func(e mssql.Error) mssql.Error {
 		s.Text = e.Message
-		e.Message, e.All = s.String(), nil
+		e.Message = s.String()
+		e.All = nil
 		return e
 	}
 	hidden := hide(server)

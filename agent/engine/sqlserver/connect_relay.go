@@ -59,7 +59,8 @@ func (r *certificateRelay) noteLogin(certificate fingerprint) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.unseen = certificate == ""; !r.unseen {
+	r.unseen = certificate == ""
+	if !r.unseen {
 		r.local = certificate
 	}
 }

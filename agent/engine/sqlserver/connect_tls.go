@@ -70,7 +70,8 @@ func (c Config) tlsPolicyFor(t target, r route, relayed fingerprint) tlsPolicy {
 		p.serverIdentity = serverIdentity(c.ConfigurationReplicaTLS)
 	case targetPartner:
 		p.serverIdentity = serverIdentity(c.Partner)
-		if p.configured = p.isExplicit(); !p.configured {
+		p.configured = p.isExplicit()
+		if !p.configured {
 			p.relayed = relayed
 		}
 	}
@@ -86,7 +87,7 @@ func (c Config) tlsPolicyFor(t target, r route, relayed fingerprint) tlsPolicy {
 	}
 	// A stock server makes a new self-signed certificate at every start, which nothing can verify. On a connection that
 	// never leaves the host there is no network to intercept it on.
-	p.acceptAny = p.TrustServerCertificate || r != routeRemote && !p.isExplicit() && c.Encrypt != encryptStrict
+	p.acceptAny = p.TrustServerCertificate || (r != routeRemote && !p.isExplicit() && c.Encrypt != encryptStrict)
 	return p
 }
 
@@ -136,7 +137,8 @@ func (v *verifier) tlsConfig() *tls.Config {
 }
 
 func (v *verifier) verifyChain(chain []*x509.Certificate) error {
-	p, got := v.policy, v.seen
+	p := v.policy
+	got := v.seen
 	pinned := slices.ContainsFunc(p.Fingerprints, func(text string) bool {
 		want, _ := parseFingerprint(text)
 		return want == got

@@ -152,14 +152,17 @@ func newError(ctx context.Context, what string, err error) error {
 		for _, one := range server.All {
 			if found.class == ClassOther {
 				if f := lookUpError(one.Number); f.class != ClassOther {
-					found, e.Number = f, one.Number
+					found = f
+					e.Number = one.Number
 				}
 			}
 		}
-		e.Class, e.Advice = found.class, found.advice
+		e.Class = found.class
+		e.Advice = found.advice
 	}
 	if refused, ok := errors.AsType[*refusedError](err); ok {
-		e.refused, e.Advice = true, cmp.Or(e.Advice, refused.advice)
+		e.refused = true
+		e.Advice = cmp.Or(e.Advice, refused.advice)
 		if e.Class != ClassRetry {
 			e.Class = ClassLogin
 		}

@@ -270,10 +270,11 @@ func inUnit(queues []Queue, databases []DatabaseRow) []Queue {
 func (h *Health) startCheckLocked(
 	at time.Time, t *periodicCheck, every time.Duration, what func(context.Context) error,
 ) {
-	if t.underway || !t.ended.IsZero() && at.Sub(t.ended) < every {
+	if t.underway || (!t.ended.IsZero() && at.Sub(t.ended) < every) {
 		return
 	}
-	t.underway, t.waited = true, 0
+	t.underway = true
+	t.waited = 0
 	ctx := h.runCtx
 	h.checks.Go(func() {
 		err := what(ctx)
@@ -285,7 +286,10 @@ func (h *Health) startCheckLocked(
 		}
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		t.underway, t.waited, t.ended, t.failed = false, 0, clock.Now(), err
+		t.underway = false
+		t.waited = 0
+		t.ended = clock.Now()
+		t.failed = err
 	})
 }
 

@@ -119,17 +119,21 @@ func (d *metered) addSample(at time.Time, q Queue) Lag {
 		if done := q.Redone - d.redone; done > 0 {
 			d.rate = float64(done) / elapsed.Seconds()
 		}
-		d.begun, d.redone = at, q.Redone
+		d.begun = at
+		d.redone = q.Redone
 	}
 	if q.RedoKB > emptyKB && d.rate > 0 {
-		lag.Recovery, lag.RateKnown = timeFor(q.RedoKB, d.rate), true
+		lag.Recovery = timeFor(q.RedoKB, d.rate)
+		lag.RateKnown = true
 	}
 	if q.SendKB <= emptyKB {
-		d.caughtUp, d.sent = at, q.Sent
+		d.caughtUp = at
+		d.sent = q.Sent
 		return lag
 	}
 	// Of the bytes written since caughtUp, the unsent ones are the most recent.
-	waiting, gone := float64(q.SendKB)*1024, float64(q.Sent-d.sent)
+	waiting := float64(q.SendKB) * 1024
+	gone := float64(q.Sent - d.sent)
 	lag.Point = time.Duration(float64(at.Sub(d.caughtUp)) * waiting / (waiting + gone))
 	return lag
 }
@@ -147,7 +151,8 @@ func timeFor(kb int64, rate float64) time.Duration {
 func GroupLag(r GroupDatabaseRow) Lag {
 	lag := Lag{Queue: Queue{Database: r.Database, RedoKB: r.RedoQueueKB, SendKB: r.SendQueueKB}}
 	if r.RedoQueueKB > emptyKB && r.RedoRateKB > 0 {
-		lag.Recovery, lag.RateKnown = timeFor(r.RedoQueueKB, float64(r.RedoRateKB)*1024), true
+		lag.Recovery = timeFor(r.RedoQueueKB, float64(r.RedoRateKB)*1024)
+		lag.RateKnown = true
 	}
 	if r.SendQueueKB > emptyKB && r.SendRateKB > 0 {
 		lag.Point = timeFor(r.SendQueueKB, float64(r.SendRateKB)*1024)

@@ -97,8 +97,10 @@ func scanMirroring(rows *sql.Rows) (MirroringRow, error) {
 	r.GUID = formatGUID(guid)
 	r.DatabaseState, r.State, r.Role, r.Safety = upperText(databaseState), upperText(state), upperText(role),
 		upperText(safety)
-	r.RoleSequence, r.SafetySeq = int32(sequence.Int64), int32(safetySequence.Int64)
-	r.Partner, r.PartnerName = strings.TrimSpace(partner.String), strings.TrimSpace(instance.String)
+	r.RoleSequence = int32(sequence.Int64)
+	r.SafetySeq = int32(safetySequence.Int64)
+	r.Partner = strings.TrimSpace(partner.String)
+	r.PartnerName = strings.TrimSpace(instance.String)
 	r.Witness, r.WitnessState = strings.TrimSpace(wit.String), upperText(witnessState)
 	r.Timeout = time.Duration(timeout.Int64) * time.Second
 	return r, nil
@@ -136,7 +138,8 @@ func (c *Client) readCounters(ctx context.Context, s Statement) ([]CounterRow, e
 			return err
 		}
 		// The view's columns have a fixed width.
-		r.Database, r.Counter = strings.TrimSpace(r.Database), strings.TrimSpace(r.Counter)
+		r.Database = strings.TrimSpace(r.Database)
+		r.Counter = strings.TrimSpace(r.Counter)
 		all = append(all, r)
 		return nil
 	})
@@ -173,7 +176,8 @@ func scanDiagnostic(rows *sql.Rows) (DiagnosticRow, error) {
 		}
 	}
 	err = rows.Scan(into...)
-	r.Component, r.State = strings.ToLower(r.Component), strings.ToLower(r.State)
+	r.Component = strings.ToLower(r.Component)
+	r.State = strings.ToLower(r.State)
 	return r, err
 }
 

@@ -58,7 +58,9 @@ func (c *Client) GroupRows(ctx context.Context) ([]GroupRow, error) {
 		err := rows.Scan(&id, &r.Name, &sequence, &required, &cluster, &failover, &replica, &role, &operational,
 			&recovery, &connected, &synchron)
 		r.ID, r.ReplicaID = formatGUID(id), formatGUID(replica)
-		r.Sequence, r.Required, r.DatabaseFailover = sequence.Int64, int32(required.Int64), failover.Bool
+		r.Sequence = sequence.Int64
+		r.Required = int32(required.Int64)
+		r.DatabaseFailover = failover.Bool
 		r.ClusterType, r.Role, r.OperationalState = upperText(cluster), upperText(role), upperText(operational)
 		r.RecoveryHealth, r.Connected, r.SynchronizeHealth = upperText(recovery), upperText(connected), upperText(synchron)
 		all = append(all, r)
@@ -108,7 +110,8 @@ func (c *Client) readLeases(ctx context.Context) (map[string]Lease, error) {
 		// NULL means unknown: a restarted replica shows it although its group has a lease.
 		l := Lease{Known: ticks.Valid, Configuring: configuring.Time}
 		if ticks.Int64 > math.MaxInt64/int64(tick) {
-			l.Unlimited, l.Left = true, math.MaxInt64
+			l.Unlimited = true
+			l.Left = math.MaxInt64
 		} else {
 			l.Left = time.Duration(max(ticks.Int64, 0)) * tick
 		}
@@ -132,7 +135,9 @@ func (c *Client) readReplicas(ctx context.Context) (map[string][]ReplicaRow, err
 			local                                                sql.NullBool
 		)
 		err := rows.Scan(&group, &id, &server, &endpoint, &mode, &local, &role, &connected, &synchronize)
-		r.ID, r.Server, r.Endpoint = formatGUID(id), strings.TrimSpace(server.String), strings.TrimSpace(endpoint.String)
+		r.ID = formatGUID(id)
+		r.Server = strings.TrimSpace(server.String)
+		r.Endpoint = strings.TrimSpace(endpoint.String)
 		r.Mode, r.Local, r.Role = upperText(mode), local.Bool, upperText(role)
 		r.Connected, r.SynchronizeHealth = upperText(connected), upperText(synchronize)
 		group = strings.ToLower(group)
@@ -158,8 +163,10 @@ func (c *Client) groupDatabases(ctx context.Context) (map[string][]GroupDatabase
 		r.GroupID, r.ReplicaID, r.Local, r.Primary = formatGUID(id), formatGUID(replica), local.Bool, primary.Bool
 		r.State, r.DatabaseState = upperText(state), upperText(databaseState)
 		r.Suspended, r.SuspendReason = suspended.Bool, upperText(why)
-		r.RedoQueueKB, r.RedoRateKB = redo.Int64, redoRate.Int64
-		r.SendQueueKB, r.SendRateKB = unsent.Int64, unsentRate.Int64
+		r.RedoQueueKB = redo.Int64
+		r.RedoRateKB = redoRate.Int64
+		r.SendQueueKB = unsent.Int64
+		r.SendRateKB = unsentRate.Int64
 		group = strings.ToLower(group)
 		all[group] = append(all[group], r)
 		return err

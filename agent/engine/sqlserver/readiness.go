@@ -40,7 +40,9 @@ type Readiness struct {
 }
 
 // Warnings is [supervisor.Monitor.Warnings] for an instance: closing the instance cancels the round.
-func (r *Readiness) Warnings(ctx context.Context, i *Instance, subject string, round supervisor.Round) []engine.Warning {
+func (r *Readiness) Warnings(
+	ctx context.Context, i *Instance, subject string, round supervisor.Round,
+) []engine.Warning {
 	spawn := func(ctx context.Context, work func(context.Context)) bool {
 		i.Spawn(func() { work(context.WithoutCancel(ctx)) })
 		return true // After Close the round never runs, and its missing result counts as not ready.
@@ -57,7 +59,8 @@ func (r *Readiness) Warnings(ctx context.Context, i *Instance, subject string, r
 func (r *Readiness) StartWarnings(ctx context.Context, i *Instance) (list []engine.Warning, known bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	interval, began := startCheckInterval, clock.Now()
+	interval := startCheckInterval
+	began := clock.Now()
 	if len(r.starters) > 0 {
 		interval = startRecheckInterval
 	}
@@ -71,7 +74,9 @@ func (r *Readiness) StartWarnings(ctx context.Context, i *Instance) (list []engi
 			found := append(service.StartWarnings(ctx, i.Process), service.UpdateWarnings(ctx, i.Process)...)
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.searching, r.searched, r.starters = false, began, found
+			r.searching = false
+			r.searched = began
+			r.starters = found
 		})
 	}
 	return slices.Clone(r.starters), began.Sub(r.searched) < startCheckInterval+2*startCheckTimeout

@@ -84,6 +84,7 @@ func (m *Memory[S]) Forget() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var nothing S
-	m.current, m.written = nothing, nothing
+	m.current = nothing
+	m.written = nothing
 	return nil
 }

@@ -11,9 +11,9 @@ import (
 // This file decides what to try next for a standby that does not replicate: resume, recover, clone, or ask the
 // operator. It is pure, and the same for every engine.
 //
-// An engine first tries to resume, in every attempt. If that fails, it tells the [RepairLadder] what it has observed, and
-// does what the returned [RepairStep] says. The decision rests on outcomes: a rung is left when its budget has passed
-// without progress, whatever the error says. A server's log explains a failure, and may shorten the way.
+// An engine first tries to resume, in every attempt. If that fails, it tells the [RepairLadder] what it has observed,
+// and does what the returned [RepairStep] says. The decision rests on outcomes: a rung is left when its budget has
+// passed without progress, whatever the error says. A server's log explains a failure, and may shorten the way.
 //
 // The ladder guarantees that:
 //   - a copy that advances is never replaced, however slow it is;
@@ -59,8 +59,8 @@ type RepairAttempt struct {
 	MayClone bool
 }
 
-// RepairLadder is the state of one incident. Its zero value is the start; return to it when the standby works again, and
-// when the copy is replaced or rewound.
+// RepairLadder is the state of one incident. Its zero value is the start; return to it when the standby works again,
+// and when the copy is replaced or rewound.
 type RepairLadder struct {
 	rung        RepairStep // at most Clone: whether to ask the operator is decided anew each time
 	since       time.Time
@@ -86,10 +86,12 @@ func (l *RepairLadder) Climb(a RepairAttempt) RepairStep {
 		next = RepairClone
 	}
 	if next != l.rung {
-		l.rung, l.since, l.attempts = next, a.Ended, 0
+		l.rung = next
+		l.since = a.Ended
+		l.attempts = 0
 	}
 
-	if l.rung > RepairResume && !a.CopyAtFault || l.rung == RepairClone && !a.MayClone {
+	if (l.rung > RepairResume && !a.CopyAtFault) || (l.rung == RepairClone && !a.MayClone) {
 		return RepairOperator
 	}
 	return l.rung

@@ -30,7 +30,8 @@ func (m *CommitMeter) Add(timeline, count uint64, at time.Time) *float32 {
 	case m.newer.at.IsZero() || timeline != m.timeline || count < m.newer.count:
 		*m = CommitMeter{timeline: timeline, older: now, newer: now}
 	case at.Sub(m.newer.at) >= window:
-		m.older, m.newer = m.newer, now
+		m.older = m.newer
+		m.newer = now
 	}
 	if at.Sub(m.older.at) < firstWindow {
 		return nil

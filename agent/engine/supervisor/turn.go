@@ -42,7 +42,8 @@ func (t *OpLock) Call(ctx context.Context, doing string, work func(context.Conte
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	t.mu.Lock()
-	closed, fencing := t.closed, t.fencing > 0
+	closed := t.closed
+	fencing := t.fencing > 0
 	t.cancel = cancel
 	t.mu.Unlock()
 	defer func() {

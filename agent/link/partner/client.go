@@ -45,7 +45,8 @@ func (c *partnerClient) run(ctx context.Context) {
 		}
 		// hold attributes a lease to the host that was dialed (rule R7).
 		who := c.partners.options.Identity.Dialer(identity.Named(identity.Host, c.host))
-		err := transport.RunConnection(ctx, c.address, c.partners.options.Dial, who, transport.WithPartners(), open, c.runStream)
+		err := transport.RunConnection(ctx, c.address, c.partners.options.Dial, who, transport.WithPartners(), open,
+			c.runStream)
 		if c.checkStopped(ctx) {
 			return
 		}
@@ -69,7 +70,8 @@ func (c *partnerClient) checkStopped(ctx context.Context) bool {
 		return false
 	}
 	if errors.Is(context.Cause(ctx), errUnwanted) {
-		c.reportState(transport.SessionState{Reason: transport.ReasonNotReached, Detail: errUnwanted.Error(), Forgotten: true})
+		c.reportState(transport.SessionState{Reason: transport.ReasonNotReached, Detail: errUnwanted.Error(),
+			Forgotten: true})
 	}
 	return true
 }
@@ -125,7 +127,8 @@ func (c *partnerClient) runStream(
 // R7), and the address may be outdated.
 func (c *partnerClient) checkResponse(m *witnessv1.LinkResponse) error {
 	if m.GetHost() != c.host {
-		return transport.Malformed("%s is answered by host %q, not by %s", c.address, transport.LimitText(m.GetHost()), c.host)
+		return transport.Malformed("%s is answered by host %q, not by %s", c.address, transport.LimitText(m.GetHost()),
+			c.host)
 	}
 	return transport.CheckPairs(m.GetPairs())
 }
@@ -137,7 +140,8 @@ func (c *partnerClient) setOut(out transport.Outbox[*witnessv1.LinkRequest]) {
 }
 
 func (c *partnerClient) reportState(state transport.SessionState) {
-	state.Endpoint, state.Node = c.address, c.host
+	state.Endpoint = c.address
+	state.Node = c.host
 	if state != c.reported {
 		c.reported = state
 		c.partners.options.OnState(state)
@@ -182,7 +186,8 @@ func (p *pending) recordAnswer(sequence uint64) error {
 			sequence, p.newest, p.last)
 	}
 	p.last = sequence
-	if p.waiting = sequence < p.newest; p.waiting {
+	p.waiting = sequence < p.newest
+	if p.waiting {
 		p.silence.Reset(responseTimeout)
 	} else {
 		p.silence.Stop()

@@ -55,17 +55,19 @@ func (p *Partners) linkTo(host string) grpc.ClientConnInterface {
 
 // Describe fetches a description from the agent at an address, for callers without a link.
 func Describe(
-	ctx context.Context, endpoint string, dial transport.DialFunc, who *identity.Keeper, accept identity.Accept, pair string,
+	ctx context.Context, endpoint string, dial transport.DialFunc, who *identity.Keeper, accept identity.Accept,
+	pair string,
 ) (Description, error) {
 	if dial == nil {
 		dial = transport.DialTCP
 	}
 	var found Description
-	err := transport.CallOnce(ctx, endpoint, dial, who.Dialer(accept), func(ctx context.Context, c *grpc.ClientConn) error {
-		var err error
-		found, err = fetchDescription(ctx, c, pair, Description{})
-		return err
-	})
+	err := transport.CallOnce(ctx, endpoint, dial, who.Dialer(accept),
+		func(ctx context.Context, c *grpc.ClientConn) error {
+			var err error
+			found, err = fetchDescription(ctx, c, pair, Description{})
+			return err
+		})
 	if err != nil {
 		_, detail, _ := transport.ClassifyError(err)
 		return Description{}, fmt.Errorf("ask %s for its configuration: %s", endpoint, detail)
@@ -94,7 +96,8 @@ func fetchDescription(
 	ctx, cancel := context.WithTimeout(ctx, transport.OpenTimeout)
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).Describe(ctx,
-		&witnessv1.DescribeRequest{Pair: transport.ToUTF8(pair), Known: known.stamp}, grpc.MaxCallRecvMsgSize(MaxDescription+1024))
+		&witnessv1.DescribeRequest{Pair: transport.ToUTF8(pair), Known: known.stamp},
+		grpc.MaxCallRecvMsgSize(MaxDescription+1024))
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return Description{}, nil

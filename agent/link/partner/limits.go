@@ -76,7 +76,8 @@ type inboundPeer struct {
 // admitLink authorizes and counts a link. On success, the caller must call releaseLink.
 func (p *Partners) admitLink(ctx context.Context) (*inboundPeer, error) {
 	who, proved := identity.PeerOf(ctx)
-	g, limit := &inboundPeer{name: who.Name, proved: proved, left: requestBurst, at: clock.Now()}, maxLinksPerPartner
+	g := &inboundPeer{name: who.Name, proved: proved, left: requestBurst, at: clock.Now()}
+	limit := maxLinksPerPartner
 	if !proved {
 		limit = transport.MaxLinks
 	}
@@ -136,7 +137,8 @@ func (p *Partners) countRequest(g *inboundPeer) time.Duration {
 	defer p.mu.Unlock()
 	at := clock.Now()
 	g.left = min(requestBurst, g.left+requestsPerSecond*at.Sub(g.at).Seconds()) - 1
-	if g.at = at; g.left >= 0 {
+	g.at = at
+	if g.left >= 0 {
 		return 0
 	}
 	return time.Duration(-g.left / requestsPerSecond * float64(time.Second))

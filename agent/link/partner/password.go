@@ -23,7 +23,8 @@ func (p *Partners) Password(ctx context.Context, host, pair string) (string, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, transport.OpenTimeout)
 	defer cancel()
-	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx, &witnessv1.PasswordRequest{Pair: transport.ToUTF8(pair)})
+	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx,
+		&witnessv1.PasswordRequest{Pair: transport.ToUTF8(pair)})
 	if status.Code(err) == codes.Unimplemented {
 		err = errors.New("it runs an older release that does not share the password; upgrade it")
 	}

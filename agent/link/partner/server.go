@@ -98,7 +98,8 @@ func (a *partnerServer) receiveRequests(
 			return err // already a gRPC error
 		}
 		if who.proved && who.name != m.GetHost() {
-			return status.Errorf(codes.PermissionDenied, "host %s claims to be host %q", who.name, transport.LimitText(m.GetHost()))
+			return status.Errorf(codes.PermissionDenied, "host %s claims to be host %q", who.name,
+				transport.LimitText(m.GetHost()))
 		}
 		if err := a.partners.checkPartner(who); err != nil { // the partner may have been replaced
 			return err

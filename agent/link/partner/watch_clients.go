@@ -81,7 +81,8 @@ func (a *partnerServer) WatchClients(
 	if who.watches.Add(1) > limit {
 		return status.Errorf(codes.ResourceExhausted, "connection limit reached: %d watches are open", limit)
 	}
-	sent, resent := map[string][]vip.Connection{}, clock.Now()
+	sent := map[string][]vip.Connection{}
+	resent := clock.Now()
 	for delay := listInterval; ; {
 		began := clock.Now()
 		if began.Sub(resent) >= resendInterval {
@@ -90,7 +91,7 @@ func (a *partnerServer) WatchClients(
 		}
 		for _, tracker := range a.partners.options.Clients {
 			pair, list, ok := tracker.ListFor(who.name)
-			if last, known := sent[pair]; !ok || known && slices.Equal(last, list) {
+			if last, known := sent[pair]; !ok || (known && slices.Equal(last, list)) {
 				continue
 			}
 			sent[pair] = list

@@ -89,7 +89,8 @@ func RunConnection[S any](
 	limit := time.AfterFunc(with.Open, func() { fail(errNotOpened) })
 	defer limit.Stop()
 
-	sockets, obstacle := sockets{dial: dial}, &identity.Obstacle{}
+	sockets := sockets{dial: dial}
+	obstacle := &identity.Obstacle{}
 	conn, done, err := with.openClient(ctx, endpoint, sockets.open, obstacle.Noting(who, explainHandshake))
 	if err != nil {
 		return preferTLSError(obstacle, err)

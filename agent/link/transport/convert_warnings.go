@@ -29,7 +29,10 @@ func EncodeWarnings(list []lease.Warning) []*witnessv1.Warning {
 			m.Command, m.CommandHost = ToUTF8(w.Command), LimitText(w.CommandHost)
 		}
 		if size += len(m.GetText()) + len(m.GetRemedy()) + len(m.GetCommand()); size > maxWarningBytes {
-			m.Text, m.Remedy, m.Command, m.CommandHost = "see the agent's log", "", "", ""
+			m.Text = "see the agent's log"
+			m.Remedy = ""
+			m.Command = ""
+			m.CommandHost = ""
 		}
 		out = append(out, m)
 	}

@@ -107,7 +107,8 @@ func newDecoder(body []byte) *decoder {
 		if end > len(body) {
 			break
 		}
-		d.options, body = append(d.options, option{decodeUint(body[:2]), body[optionHeaderBytes:end]}), body[end:]
+		d.options = append(d.options, option{decodeUint(body[:2]), body[optionHeaderBytes:end]})
+		body = body[end:]
 	}
 	d.require(len(body) == 0, ErrProtocol, "a truncated option")
 	return d

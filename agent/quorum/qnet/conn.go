@@ -53,8 +53,11 @@ func (c *Conn) HandleMessage(message []byte) ([]byte, error) {
 	if len(message) < headerBytes {
 		return nil, fmt.Errorf("%w: a truncated message", ErrProtocol)
 	}
-	next, kind, d := *c, decodeUint(message[:2]), newDecoder(message[headerBytes:])
-	sequence, initialized := d.readUint(optSequence, 4), c.Stage >= StageInitialized
+	next := *c
+	kind := decodeUint(message[:2])
+	d := newDecoder(message[headerBytes:])
+	sequence := d.readUint(optSequence, 4)
+	initialized := c.Stage >= StageInitialized
 	var reply []option
 	switch {
 	case kind == msgPreinit && c.Stage == StageNew:
@@ -70,7 +73,7 @@ func (c *Conn) HandleMessage(message []byte) ([]byte, error) {
 		next.View.Heuristics = d.readHeuristics()
 		reply = next.buildNoChange(option{optHeuristics, d.readBytes(optHeuristics, 1)})
 	case kind == msgVoteReply && c.Stage == StageReady:
-		next.Confirmed = c.Confirmed || c.Vote != vote.Unchanged && sequence == uint64(c.VoteSequence)
+		next.Confirmed = c.Confirmed || (c.Vote != vote.Unchanged && sequence == uint64(c.VoteSequence))
 	default:
 		return nil, fmt.Errorf("%w: unexpected message of type %d", ErrProtocol, kind)
 	}
@@ -91,10 +94,11 @@ func (c *Conn) HandleMessage(message []byte) ([]byte, error) {
 // vote. During a split it delivers that message only in the next ring, where it overwrites the vote for that ring. So a
 // late ACK would make the loser quorate, and a late NACK would cost the winner its quorum.
 func (c *Conn) SetVote(v vote.Vote) []byte {
-	if c.Stage != StageReady || v == c.Vote || v != vote.Yes && v != vote.No {
+	if c.Stage != StageReady || v == c.Vote || (v != vote.Yes && v != vote.No) {
 		return nil
 	}
-	c.Vote, c.Confirmed = v, false
+	c.Vote = v
+	c.Confirmed = false
 	c.VoteSequence++
 	value := uint64(voteNACK)
 	if v == vote.Yes && !c.isRingComplete() {
@@ -110,7 +114,8 @@ func (c *Conn) isRingComplete() bool { return len(c.View.Members) >= max(2, c.Vi
 func (c *Conn) handlePreinit(d *decoder) []option {
 	name := d.findValue(optClusterName)
 	d.require(len(name) > 0 && len(name) <= vote.MaxNameBytes, ErrProtocol, "a cluster name of %d bytes", len(name))
-	c.Stage, c.View.ClusterName = StageNamed, strings.ToValidUTF8(string(name), "?")
+	c.Stage = StageNamed
+	c.View.ClusterName = strings.ToValidUTF8(string(name), "?")
 	return []option{uintOption(optTLS, 1, tlsOffered), uintOption(optCertRequired, 1, 0)}
 }
 
@@ -134,7 +139,8 @@ func (c *Conn) handleInit(d *decoder) []option {
 }
 
 func (c *Conn) handleNodeList(d *decoder) []option {
-	kind, ids := d.readUint(optListKind, 1), d.readNodeIDs()
+	kind := d.readUint(optListKind, 1)
+	ids := d.readNodeIDs()
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	switch kind {
@@ -144,7 +150,9 @@ func (c *Conn) handleNodeList(d *decoder) []option {
 		c.View.Ring, c.View.Members, c.View.Heuristics = d.readRing(), ids, d.readHeuristics()
 		d.require(c.View.Ring.Number != 0 && slices.Contains(ids, c.View.NodeID), ErrProtocol,
 			"node %d is not a member of its ring %s", c.View.NodeID, c.View.Ring)
-		c.Vote, c.Confirmed = vote.Unchanged, false // the client now waits for a vote, even if the ring is the same
+		// The client now waits for a vote, even if the ring is the same.
+		c.Vote = vote.Unchanged
+		c.Confirmed = false
 	case listQuorum:
 		c.View.Quorate = d.readUint(optQuorate, 1) == 1
 		if len(c.View.Members) > 0 {
@@ -152,7 +160,8 @@ func (c *Conn) handleNodeList(d *decoder) []option {
 		}
 		if c.Confirmed && len(c.View.Members) == 1 && c.View.Quorate != (c.Vote == vote.Yes) {
 			// corosync may have overwritten the vote (see SetVote). Sending it again is quicker than the client's timer.
-			c.Vote, c.Confirmed = vote.Unchanged, false
+			c.Vote = vote.Unchanged
+			c.Confirmed = false
 		}
 	default:
 		d.require(false, ErrProtocol, "a node list of kind %d", kind)
@@ -165,7 +174,9 @@ func (c *Conn) setConfigured(ids []uint32) {
 	wasComplete := c.isRingComplete()
 	c.View.Configured = len(ids)
 	if c.Vote == vote.Yes && c.isRingComplete() != wasComplete {
-		c.Vote, c.Confirmed = vote.Unchanged, false // a reload starts no new ring, but SetVote now sends another value
+		// a reload starts no new ring, but SetVote now sends another value.
+		c.Vote = vote.Unchanged
+		c.Confirmed = false
 	}
 	switch {
 	case len(ids) == 0:

@@ -57,7 +57,10 @@ func newLoopRelay(p *relay, client, server int) *loopRelay {
 	n.ends[clientEnd] = socket{fd: client, relay: n, readable: true, writable: true}
 	n.ends[serverEnd] = socket{fd: server, relay: n, readable: true, writable: true}
 	n.flows[clientEnd].rest = p.first
-	p.client, p.server, p.first = nil, nil, nil // only their descriptors remain
+	// Only their descriptors remain.
+	p.client = nil
+	p.server = nil
+	p.first = nil
 	return n
 }
 
@@ -94,11 +97,13 @@ func (l *loop) serveRelay(n *loopRelay) {
 // moveBytes forwards data from one end until a socket would block or the turn is used up. In the latter case more
 // is true.
 func (l *loop) moveBytes(n *loopRelay, end int) (more bool, how closeReason) {
-	f, from, to := &n.flows[end], &n.ends[end], &n.ends[1-end]
+	f := &n.flows[end]
+	from := &n.ends[end]
+	to := &n.ends[1-end]
 	for moved := 0; moved < turnSize; {
 		switch {
 		case f.hasPending():
-			if !to.writable || end == serverEnd && n.route.withheld.Load().covers(n.relay) {
+			if !to.writable || (end == serverEnd && n.route.withheld.Load().covers(n.relay)) {
 				l.savePending(f)
 				return false, stillOpen
 			}
@@ -150,7 +155,8 @@ func (l *loop) readOnce(f *flow, from *socket) error {
 		f.ended = true
 		return nil
 	}
-	f.rest, f.borrowed = l.block[:got], true
+	f.rest = l.block[:got]
+	f.borrowed = true
 	f.stream = got == len(l.block)
 	// A short read has drained the socket, and new data will raise an event. An EOF that is already pending will
 	// not.
@@ -241,13 +247,15 @@ func (l *loop) releaseBuffers(f *flow) {
 	} else {
 		l.givePipe(f.pipe)
 	}
-	f.pipe, f.piped = nil, 0
+	f.pipe = nil
+	f.piped = 0
 }
 
 func (l *loop) dropBlock(f *flow) {
 	if f.block != nil {
 		l.giveBlock(f.block)
-		f.block, f.rest = nil, nil
+		f.block = nil
+		f.rest = nil
 	}
 }
 

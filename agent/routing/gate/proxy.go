@@ -35,7 +35,8 @@ func (g *Gate) buildPreamble(n pendingClient, w *activeRoute) ([]byte, error) {
 	if w.local && !g.o.ProxyProtocol {
 		return n.first, nil
 	}
-	source, destination := n.client, n.to
+	source := n.client
+	destination := n.to
 	if w.local {
 		source, destination = n.addressesForDatabase()
 	}
@@ -66,7 +67,9 @@ func (n *pendingClient) readGateHeader() error {
 		if h.Command != proxyproto.PROXY || !ok {
 			return errNoClient
 		}
-		n.client, n.to, n.fromGate = client, to, true
+		n.client = client
+		n.to = to
+		n.fromGate = true
 		if _, err := r.Discard(headerLength(r)); err != nil {
 			return err
 		}

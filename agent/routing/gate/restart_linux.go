@@ -30,7 +30,8 @@ func (l *loop) suspendRelays() {
 
 // suspend moves the relay's sockets and unwritten data to a session. If that fails, the relay must be reset.
 func (n *loopRelay) suspend() (s session, ok bool) {
-	s.Partner, s.SeenAs = n.route.partner, n.seenAs
+	s.Partner = n.route.partner
+	s.SeenAs = n.seenAs
 	for end := range n.flows {
 		f := &n.flows[end]
 		piped := make([]byte, f.piped)
@@ -39,10 +40,12 @@ func (n *loopRelay) suspend() (s session, ok bool) {
 				return session{}, false
 			}
 		}
-		s.Pending[end], s.Shut[end] = slices.Concat(f.rest, piped), f.shut
+		s.Pending[end] = slices.Concat(f.rest, piped)
+		s.Shut[end] = f.shut
 	}
 	for end := range n.ends {
-		s.Sockets[end], n.ends[end].fd = n.ends[end].fd, -1
+		s.Sockets[end] = n.ends[end].fd
+		n.ends[end].fd = -1
 	}
 	return s, true
 }
@@ -125,7 +128,8 @@ func unpackState(queue *os.File) (state savedState, err error) {
 	if len(fds) == 0 {
 		return state, io.ErrUnexpectedEOF
 	}
-	memory, sockets := os.NewFile(uintptr(fds[0]), "gate-state"), fds[1:]
+	memory := os.NewFile(uintptr(fds[0]), "gate-state")
+	sockets := fds[1:]
 	defer memory.Close()
 	err = json.NewDecoder(io.NewSectionReader(memory, 0, math.MaxInt64)).Decode(&state)
 	if err == nil && len(sockets) != 2*len(state.Sessions) {

@@ -182,7 +182,7 @@ func (g *Gate) currentRoute(fromGate bool) (*activeRoute, <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	w := g.active
-	if w != nil && (g.route.Draining || fromGate && !w.local || !w.isOpen(g.o.Clock)) {
+	if w != nil && (g.route.Draining || (fromGate && !w.local) || !w.isOpen(g.o.Clock)) {
 		w = nil
 	}
 	return w, g.changed

@@ -120,7 +120,8 @@ type Poolers struct {
 func New(ctx context.Context, c Config, markerPath string, log *slog.Logger) *Poolers {
 	p := &Poolers{ctx: ctx, config: c, log: log, markerPath: markerPath, stop: func() {}}
 	if _, err := os.Stat(markerPath); err == nil && len(c.Consoles) > 0 {
-		p.held, p.pausePending = true, true
+		p.held = true
+		p.pausePending = true
 	}
 	return p
 }
@@ -140,7 +141,8 @@ func (p *Poolers) Pause(ctx context.Context) {
 func (p *Poolers) pause(ctx context.Context) error {
 	p.Close() // a pending Resume must not undo this PAUSE
 	p.mu.Lock()
-	p.held, p.pausePending = true, true
+	p.held = true
+	p.pausePending = true
 	p.mu.Unlock()
 	p.saveMarker(ctx)
 	began := clock.Now()
@@ -172,7 +174,8 @@ func (p *Poolers) Suspect(ctx context.Context) {
 	}
 	p.mu.Lock()
 	p.stop()
-	p.held, p.resuming = true, false
+	p.held = true
+	p.resuming = false
 	p.mu.Unlock()
 	p.running.Go(func() { p.saveMarker(ctx) }) // the caller is in the middle of a promotion
 }
@@ -235,7 +238,8 @@ func (p *Poolers) finishResume(ctx context.Context) {
 	p.mu.Lock()
 	resumed := ctx.Err() == nil // otherwise canceled, or paused again
 	if resumed {
-		p.held, p.resuming = false, false
+		p.held = false
+		p.resuming = false
 	}
 	p.mu.Unlock()
 	if resumed {
@@ -255,7 +259,8 @@ const (
 
 // resumeTarget retries RESUME until it succeeds, and keeps repeating it for the duration late.
 func (p *Poolers) resumeTarget(ctx context.Context, t target, late time.Duration) {
-	failed, wait := false, retryDelay
+	failed := false
+	wait := retryDelay
 	var answered time.Time
 	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, wait) {
 		try, cancel := context.WithTimeout(ctx, resumeTimeout)

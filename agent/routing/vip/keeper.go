@@ -151,7 +151,10 @@ func Open(ctx context.Context, o Options) *Keeper {
 		case k.isHostAddress(p):
 			h.hostOwned = true
 		default: // The address may still have a long lifetime.
-			h.held, h.endless, k.endless, k.pair[h.shown.Address] = true, true, true, true
+			h.held = true
+			h.endless = true
+			k.endless = true
+			k.pair[h.shown.Address] = true
 			h.shown.Interface = p.link.Name
 		}
 		k.addresses = append(k.addresses, h)
@@ -221,7 +224,8 @@ func (k *Keeper) requestLocked(r lease.Renew, free bool) (number uint64) {
 	if len(k.addresses) == 0 {
 		return 0
 	}
-	k.right, k.free = r, free
+	k.right = r
+	k.free = free
 	k.requested++
 	k.wakeLoop()
 	return k.requested
@@ -285,7 +289,8 @@ func (k *Keeper) awaitApplied(number uint64) error {
 	defer timeout.Stop()
 	for {
 		k.mu.Lock()
-		ok, passDone := k.done >= number, k.passDone
+		ok := k.done >= number
+		passDone := k.passDone
 		k.mu.Unlock()
 		if ok {
 			return nil

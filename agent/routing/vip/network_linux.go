@@ -33,14 +33,17 @@ func (n hostNetwork) findAddress(address netip.Prefix) (binding, error) {
 	if err != nil {
 		return p, fmt.Errorf("read the addresses of this host: %w", err)
 	}
-	index, longest := 0, -1
+	index := 0
+	longest := -1
 	lengths := map[int][]int{} // of the subnets that contain the address, by interface
 	for _, a := range all {
 		ip, _ := netip.AddrFromSlice(a.IP)
 		bits, _ := a.Mask.Size()
 		subnet := netip.PrefixFrom(ip.Unmap(), bits)
 		if subnet.Addr() == address.Addr() {
-			p.address, p.present, p.permanent = subnet, true, uint32(a.ValidLft) == forever
+			p.address = subnet
+			p.present = true
+			p.permanent = uint32(a.ValidLft) == forever
 			p.dynamic = !p.permanent && a.PreferedLft > 0
 			index = a.LinkIndex
 			break
@@ -48,8 +51,10 @@ func (n hostNetwork) findAddress(address netip.Prefix) (binding, error) {
 		if !subnet.Contains(address.Addr()) {
 			continue
 		}
-		if lengths[a.LinkIndex] = append(lengths[a.LinkIndex], bits); n.name == "" && bits > longest {
-			index, longest = a.LinkIndex, bits
+		lengths[a.LinkIndex] = append(lengths[a.LinkIndex], bits)
+		if n.name == "" && bits > longest {
+			index = a.LinkIndex
+			longest = bits
 		}
 	}
 	var link *net.Interface

@@ -25,7 +25,8 @@ func (k *Keeper) reconcile() lease.Instant {
 	k.mu.Lock()
 	number := k.requested
 	k.mu.Unlock()
-	next, failed := lease.Never, false
+	next := lease.Never
+	failed := false
 	for _, h := range k.addresses {
 		err := k.reconcileAddress(h)
 		if err != nil && !h.hostOwned {
@@ -76,7 +77,7 @@ func (k *Keeper) isHostAddress(p binding) bool {
 	k.mu.Lock()
 	free := k.free
 	k.mu.Unlock()
-	return p.dynamic || p.permanent && (free || !k.hasLease())
+	return p.dynamic || (p.permanent && (free || !k.hasLease()))
 }
 
 // reconcileAddress applies the desired state of one address.
@@ -88,7 +89,8 @@ func (k *Keeper) reconcileAddress(h *addressState) error {
 	if err != nil {
 		return err
 	}
-	if h.hostOwned = k.isHostAddress(p); h.hostOwned {
+	h.hostOwned = k.isHostAddress(p)
+	if h.hostOwned {
 		h.held, h.endless, h.next, h.shown.Interface = false, false, k.o.Clock().Add(soleRefreshInterval), ""
 		return hostAddressError(p)
 	}
@@ -102,7 +104,8 @@ func (k *Keeper) reconcileAddress(h *addressState) error {
 	}
 	// Read the lease only now, because the probe took time.
 	k.mu.Lock()
-	right, now := k.right, k.o.Clock()
+	right := k.right
+	now := k.o.Clock()
 	k.endless = k.endless || right.Endless // Bounded must know before the kernel does.
 	k.mu.Unlock()
 	life := lifetime(right, now)
@@ -110,9 +113,12 @@ func (k *Keeper) reconcileAddress(h *addressState) error {
 		h.next = right.Until
 		return nil
 	}
-	h.held, h.endless = true, h.endless || right.Endless
+	h.held = true
+	h.endless = h.endless || right.Endless
 	if err := k.o.network.putAddress(p, life); err != nil {
-		h.held, h.endless = p.present, p.present && h.endless // a pair may arm although neither host has the address
+		// A pair may arm although neither host has the address.
+		h.held = p.present
+		h.endless = p.present && h.endless
 		return fmt.Errorf("add it to %s: %w", p.link.Name, err)
 	}
 	h.endless = right.Endless
@@ -125,7 +131,8 @@ func (k *Keeper) reconcileAddress(h *addressState) error {
 	h.shown.Interface = p.link.Name
 	h.next = nextRefresh(right, now, life)
 	if !p.present {
-		h.announcements, h.nextAnnouncement = 0, now
+		h.announcements = 0
+		h.nextAnnouncement = now
 	}
 	return k.announceAddress(h, p, now)
 }
@@ -133,10 +140,14 @@ func (k *Keeper) reconcileAddress(h *addressState) error {
 // mayTake reports whether a missing address may be added.
 func (k *Keeper) mayTake(h *addressState, p binding) (bool, error) {
 	k.mu.Lock()
-	wanted, ours := !k.free && !k.postponed, k.pair[h.shown.Address]
+	wanted := !k.free && !k.postponed
+	ours := k.pair[h.shown.Address]
 	k.mu.Unlock()
 	if !wanted {
-		h.held, h.endless, h.next, h.shown.Interface = false, false, lease.Never, ""
+		h.held = false
+		h.endless = false
+		h.next = lease.Never
+		h.shown.Interface = ""
 		return false, nil
 	}
 	if ours {
@@ -163,7 +174,8 @@ func (k *Keeper) announceAddress(h *addressState, p binding, now lease.Instant) 
 		if err := k.o.network.announceAddress(p); err != nil {
 			return fmt.Errorf("announce it on %s: %w", p.link.Name, err)
 		}
-		if h.announcements++; h.announcements == 1 && k.o.OnAnnounced != nil {
+		h.announcements++
+		if h.announcements == 1 && k.o.OnAnnounced != nil {
 			k.o.OnAnnounced(h.address.Addr())
 		}
 		h.nextAnnouncement = now.Add(announceAfter(h.announcements))
@@ -188,7 +200,9 @@ func (k *Keeper) releaseAddress(h *addressState) error {
 		}
 		k.o.Logger.InfoContext(k.ctx, "virtual address removed", "address", h.shown.Address, "interface", p.link.Name)
 	}
-	h.held, h.endless, h.shown.Interface = false, false, ""
+	h.held = false
+	h.endless = false
+	h.shown.Interface = ""
 	return nil
 }
 

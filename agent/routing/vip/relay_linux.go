@@ -96,9 +96,13 @@ func forwardSYNs(conn *packet.Conn, owner net.HardwareAddr, deadline time.Time) 
 // the TCP checksum, which a virtual network card may have left unfinished.
 func completeSYN(ip []byte) []byte {
 	const tcpHeaderSize = 20
-	headerSize, addressSize, size := ipv4HeaderSize, net.IPv4len, int(binary.BigEndian.Uint16(ip[2:]))
+	headerSize := ipv4HeaderSize
+	addressSize := net.IPv4len
+	size := int(binary.BigEndian.Uint16(ip[2:]))
 	if ip[0]>>4 == 6 {
-		headerSize, addressSize, size = ipv6HeaderSize, net.IPv6len, ipv6HeaderSize+int(binary.BigEndian.Uint16(ip[4:]))
+		headerSize = ipv6HeaderSize
+		addressSize = net.IPv6len
+		size = ipv6HeaderSize + int(binary.BigEndian.Uint16(ip[4:]))
 	}
 	if size > len(ip) || size < headerSize+tcpHeaderSize {
 		return nil
@@ -116,9 +120,11 @@ func filterSYNs(to netip.Addr) (program []bpf.Instruction) {
 	}
 	const flagsOffset, flagSYN, flagsACKOrRST, plainIPv4 = 13, 0x02, 0x14, 0x45
 	require(unix.PACKET_HOST, bpf.LoadExtension{Num: bpf.ExtType})
-	headerSize, protocolOffset := ipv6HeaderSize, uint32(6)
+	headerSize := ipv6HeaderSize
+	protocolOffset := uint32(6)
 	if to.Is4() {
-		headerSize, protocolOffset = ipv4HeaderSize, 9
+		headerSize = ipv4HeaderSize
+		protocolOffset = 9
 		require(plainIPv4, bpf.LoadAbsolute{Size: 1})
 	}
 	require(unix.IPPROTO_TCP, bpf.LoadAbsolute{Off: protocolOffset, Size: 1})

@@ -51,7 +51,8 @@ type Service struct {
 func (s Service) Select(all []Connection) []Connection {
 	var own []Connection
 	for _, c := range all {
-		server, client := c.Server.Addr(), c.Client.Addr()
+		server := c.Server.Addr()
+		client := c.Client.Addr()
 		if slices.Contains(s.Addresses, server) && slices.Contains(s.Ports, c.Server.Port()) &&
 			client.IsGlobalUnicast() && client.Is4() == server.Is4() && client != server {
 			own = append(own, c)
@@ -70,13 +71,14 @@ func GroupByClient(list []Connection) (groups [][]Connection) {
 		for n < len(list) && list[n].Server == list[0].Server && list[n].Client.Addr() == list[0].Client.Addr() {
 			n++
 		}
-		groups, list = append(groups, list[:n]), list[n:]
+		groups = append(groups, list[:n])
+		list = list[n:]
 	}
 	return groups
 }
 
-// SendTickles sends one tickle for each connection of a sorted list, and returns the first error. It needs CAP_NET_RAW, and
-// this host must have the server's address. round counts from 0.
+// SendTickles sends one tickle for each connection of a sorted list, and returns the first error. It needs CAP_NET_RAW,
+// and this host must have the server's address. round counts from 0.
 func SendTickles(ctx context.Context, list []Connection, round int) (err error) {
 	for burst := range slices.Chunk(list, burstSize) {
 		for _, group := range GroupByClient(burst) {

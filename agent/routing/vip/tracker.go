@@ -51,7 +51,7 @@ func (t *Tracker) SetRole(r Role) {
 // empty list: its sockets are gone, but their resets may not have reached the clients.
 func (t *Tracker) ListFor(host string) (pair string, list []Connection, ok bool) {
 	role := t.currentRole()
-	if !role.Serving || host != "" && host != role.Partner {
+	if !role.Serving || (host != "" && host != role.Partner) {
 		return "", nil, false
 	}
 	list, err := t.Service.List()

@@ -48,7 +48,8 @@ The command exits with 0 when clients can commit. You may repeat it.`,
 			if len(args) > 0 {
 				req.Instance = args[0]
 			}
-			if req.Instance, err = breakGlass(cmd, c.RunDir, req); err != nil {
+			req.Instance, err = breakGlass(cmd, c.RunDir, req)
+			if err != nil {
 				return err
 			}
 			return awaitWritable(cmd.Context(), cmd.OutOrStdout(), c.RunDir, req.Instance, cmdline.WaitTimeout(cmd.Flags()))
@@ -84,7 +85,8 @@ func breakGlass(cmd *cobra.Command, runDir string, req agent.BreakGlassRequest) 
 		}
 		_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "Type %s to state that %s off, and will stay off until the witness has "+
 			"recorded this: ", listHostsOff(st), subject)
-		if req.PartnerOff = readLine(cmd.Context(), cmd.InOrStdin()); req.PartnerOff == "" {
+		req.PartnerOff = readLine(cmd.Context(), cmd.InOrStdin())
+		if req.PartnerOff == "" {
 			return "", errors.New("break glass not confirmed, nothing was changed")
 		}
 	}
@@ -173,8 +175,10 @@ func pollWritable(
 			return st, false, err
 		}
 		until := ctx // The timeout does not cut the confirmation off.
-		if polls++; !st.Writable {
-			polls, until = 0, waiting
+		polls++
+		if !st.Writable {
+			polls = 0
+			until = waiting
 		}
 		writable = polls >= writablePolls
 		canceled := !st.Broken && !st.MayWrite // The witness may record the break glass before the database is up.

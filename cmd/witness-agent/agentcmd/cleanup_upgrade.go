@@ -32,7 +32,7 @@ with another data directory. The command is safe to repeat.`,
 				return setup.UsageError(err)
 			}
 			found := slices.DeleteFunc(c.Instances, func(i config.Instance) bool {
-				return i.Spec().CleanUpUpgrade == nil || len(args) > 0 && i.Name != args[0]
+				return i.Spec().CleanUpUpgrade == nil || (len(args) > 0 && i.Name != args[0])
 			})
 			if len(found) != 1 {
 				return setup.UsageError(fmt.Errorf("name one PostgreSQL instance of %s", path))

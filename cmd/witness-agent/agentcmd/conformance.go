@@ -45,7 +45,9 @@ func conformanceCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return setup.UsageError(err) })
-	flags, o, login := cmd.Flags(), &f.options, &f.options.Login
+	flags := cmd.Flags()
+	o := &f.options
+	login := &f.options.Login
 	flags.SortFlags = false
 	flags.StringArrayVar(&f.servers, "server", nil, "`host:port` of a scratch instance; give it two or three times")
 	flags.StringArrayVar(&f.endpoints, "endpoint", nil,
@@ -119,7 +121,8 @@ func (f conformanceFlags) toOptions() (conformance.Options, error) {
 			Start: conformance.Command(at(f.starts, i)), Kill: conformance.Command(at(f.kills, i)),
 		})
 	}
-	o.Cut, o.Heal = conformance.Command(f.cut), conformance.Command(f.heal)
+	o.Cut = conformance.Command(f.cut)
+	o.Heal = conformance.Command(f.heal)
 	o.Login.NormalizeEnums()
 	if o.Login.User != "" && o.Login.PasswordFile == "" {
 		o.Login.PasswordEnv = cmp.Or(o.Login.PasswordEnv, "MSSQL_SA_PASSWORD")
@@ -132,7 +135,8 @@ func (f conformanceFlags) toOptions() (conformance.Options, error) {
 			continue
 		}
 		var err error
-		if *path, err = filepath.Abs(*path); err != nil {
+		*path, err = filepath.Abs(*path)
+		if err != nil {
 			return o, err
 		}
 	}

@@ -237,7 +237,8 @@ func (h host) diagnoseUnpaired(s agentfile.StatusInstance) view.Diagnosis {
 		d.Steps = []view.NextStep{h.doctorStep(),
 			{Text: "create the pair", Command: "witnessctl pair create NAME --host PRIMARY --host MIRROR"}}
 	case !s.WitnessReachable:
-		d.Why, d.Steps = joinCauses("the witness is unreachable or has no quorum", problem), []view.NextStep{witnessStep()}
+		d.Why = joinCauses("the witness is unreachable or has no quorum", problem)
+		d.Steps = []view.NextStep{witnessStep()}
 	case !s.Watched:
 		d.Why, d.Steps = joinCauses("the pair is still forming", problem), []view.NextStep{explainStep(s)}
 	case problem != "":

@@ -73,7 +73,8 @@ func (f doctorFlags) toOptions(c config.Config) (doctor.Options, error) {
 	for _, p := range f.partners {
 		instance, address, named := strings.Cut(p, "=")
 		if !named {
-			instance, address = "", p
+			instance = ""
+			address = p
 		}
 		if !known[instance] {
 			return options, fmt.Errorf("--partner %s: there is no instance %q", p, instance)

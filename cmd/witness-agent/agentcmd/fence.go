@@ -39,7 +39,8 @@ func fenceShowCommand() *cobra.Command {
 		t := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 		_, _ = fmt.Fprintln(t, "INSTANCE\tPORT\tCLIENTS\tFOR")
 		for _, s := range services {
-			clients, left := "none", "-"
+			clients := "none"
+			left := "-"
 			switch {
 			case s.Open && s.Readers:
 				clients = "readers of a mirror"
@@ -148,7 +149,8 @@ func newDetachedCommand(config string, words ...string) (*exec.Cmd, error) {
 	//nolint:noctx // It outlives this process.
 	cmd := exec.Command(self, append(words, "--config", config)...)
 	cmd.Args[0] = os.Args[0] // In the playground, this name makes witnessctl an agent.
-	cmd.Dir, cmd.Stderr = filepath.VolumeName(self)+string(filepath.Separator), os.Stderr
+	cmd.Dir = filepath.VolumeName(self) + string(filepath.Separator)
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = detachedProcess()
 	return cmd, nil
 }

@@ -72,7 +72,8 @@ func startGuardProcess(path string) (watchdog.Process, error) {
 		return watchdog.Process{}, errors.Join(err, input.Close())
 	}
 	defer stdout.Close()
-	cmd.Stdin, cmd.Stdout = stdin, stdout
+	cmd.Stdin = stdin
+	cmd.Stdout = stdout
 	if err := cmd.Start(); err != nil {
 		return watchdog.Process{}, errors.Join(err, input.Close(), output.Close())
 	}

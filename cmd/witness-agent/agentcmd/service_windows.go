@@ -228,7 +228,8 @@ func (s *service) Execute(_ []string, requests <-chan svc.ChangeRequest, changes
 	for {
 		select {
 		case err := <-ended:
-			if s.err = err; err != nil {
+			s.err = err
+			if err != nil {
 				_ = s.log.Error(eventID, err.Error())
 				return true, uint32(exitCode(err))
 			}

@@ -60,7 +60,7 @@ func checkOptions(c conf, status corosync.Status) error {
 		{"wait_for_all", "WaitForAll", "with the witness, a cluster that has lost quorum would not regain it"},
 	} {
 		implied := option.key == "wait_for_all" && status.Has("2Node") // and ends with two_node
-		if cmp.Or(c.file.Get("quorum."+option.key), "0") != "0" || status.Has(option.flag) && !implied {
+		if cmp.Or(c.file.Get("quorum."+option.key), "0") != "0" || (status.Has(option.flag) && !implied) {
 			problems = append(problems, fmt.Errorf("quorum.%s is on, and %s; remove it on both nodes and restart corosync",
 				option.key, option.why))
 		}
@@ -138,7 +138,8 @@ func (n *node) checkVersions(ctx context.Context, c conf) error {
 	if err != nil {
 		return err
 	}
-	keys, own := corosync.ParseKeys(out), cmp.Or(c.file.Get("totem.config_version"), "0")
+	keys := corosync.ParseKeys(out)
+	own := cmp.Or(c.file.Get("totem.config_version"), "0")
 	for _, node := range c.Nodes {
 		if version := keys[fmt.Sprintf("runtime.members.%d.config_version", node.ID)]; version != "" && version != own {
 			return fmt.Errorf("node %d runs config_version %s, but %s has %s, and corosync does not start with the lower "+

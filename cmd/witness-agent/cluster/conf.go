@@ -32,12 +32,15 @@ type conf struct {
 func (n *node) loadConf() (c conf, err error) {
 	c.path = n.config.Cluster.CorosyncConf
 	if dir := filepath.Join(n.etc, "pve"); filesys.MayExist(dir) {
-		c.path, c.shared = filepath.Join(dir, "corosync.conf"), true
+		c.path = filepath.Join(dir, "corosync.conf")
+		c.shared = true
 	}
-	if c.file, err = corosync.Load(c.path); err != nil {
+	c.file, err = corosync.Load(c.path)
+	if err != nil {
 		return c, err
 	}
-	if c.Settings, err = c.file.Settings(); err != nil {
+	c.Settings, err = c.file.Settings()
+	if err != nil {
 		return c, fmt.Errorf("%s: %w", c.path, err)
 	}
 	c.usesAgent = c.UsesDevice(n.listenAddress().String())

@@ -35,7 +35,8 @@ func (n *node) checkDependents(ctx context.Context, c conf, timeout time.Duratio
 // checkHeuristics checks the time limits of qdevice's heuristics, which default to half of the device's timeouts.
 func checkHeuristics(c conf, timeout time.Duration) error {
 	const section = "quorum.device.heuristics."
-	mode, syncTimeout := cmp.Or(c.file.Get(section+"mode"), "off"), chooseSyncTimeout(c)
+	mode := cmp.Or(c.file.Get(section+"mode"), "off")
+	syncTimeout := chooseSyncTimeout(c)
 	if c.Device == nil || mode == "off" {
 		return nil
 	}
@@ -62,7 +63,8 @@ func (n *node) checkProxmoxWatchdog(ctx context.Context, c conf) error {
 		return nil
 	}
 	out, failure := n.run(ctx, "corosync-cmapctl", "runtime.config.totem")
-	keys, total := corosync.ParseKeys(out), chooseSyncTimeout(c)
+	keys := corosync.ParseKeys(out)
+	total := chooseSyncTimeout(c)
 	for _, key := range []string{"totem.token", "totem.consensus"} {
 		d, err := time.ParseDuration(keys["runtime.config."+key] + "ms")
 		if err != nil {

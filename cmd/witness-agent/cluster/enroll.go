@@ -106,13 +106,15 @@ func planConfig(path, initial string) (configPlan, error) {
 	raw, err := configfile.ReadRaw(path)
 	p := configPlan{before: string(raw), after: string(raw)}
 	if errors.Is(err, fs.ErrNotExist) && initial != "" {
-		raw, err = []byte(initial), nil
+		raw = []byte(initial)
+		err = nil
 	}
 	if err != nil {
 		return p, fmt.Errorf("read configuration: %w", err)
 	}
 	var original error
-	if p.config, original = config.Parse(raw); original != nil || p.config.Cluster == nil {
+	p.config, original = config.Parse(raw)
+	if original != nil || p.config.Cluster == nil {
 		defaults := config.DefaultCluster()
 		p.after = fmt.Sprintf("%s\n# The agent is the quorum device of this corosync node.\ncluster:\n  listen: %q\n"+
 			"  corosync_conf: %q\n", configfile.Decode(raw), defaults.Listen, defaults.CorosyncConf)

@@ -180,8 +180,9 @@ func (n *node) finishLeave(ctx context.Context, wait time.Duration) error {
 		if err != nil {
 			return err
 		}
-		removed, partner := s.answer == nil, s.answer.GetPartnerReport()
-		if s.witnessAnswers && (removed || partner.GetUnused() && !isConnected(partner)) {
+		removed := s.answer == nil
+		partner := s.answer.GetPartnerReport()
+		if s.witnessAnswers && (removed || (partner.GetUnused() && !isConnected(partner))) {
 			return nil
 		}
 		return errPartnerPending

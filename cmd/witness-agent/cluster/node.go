@@ -108,9 +108,11 @@ func (n *node) controlUnit(ctx context.Context, unit string, verbs ...string) er
 // startQdevice starts or restarts corosync-qdevice, and enables it if corosync is enabled. Its unit requires corosync,
 // so it would otherwise bring up a cluster node that the administrator wants to stay down after fencing.
 func (n *node) startQdevice(ctx context.Context, verb string) error {
-	verbs, boot := []string{"enable", verb}, "enabled at boot"
+	verbs := []string{"enable", verb}
+	boot := "enabled at boot"
 	if n.isCorosyncDisabled(ctx) {
-		verbs, boot = verbs[1:], "not enabled at boot because corosync is not; always start the two together"
+		verbs = verbs[1:]
+		boot = "not enabled at boot because corosync is not; always start the two together"
 	}
 	if err := n.controlUnit(ctx, qdeviceUnit, verbs...); err != nil {
 		return err

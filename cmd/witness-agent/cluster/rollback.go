@@ -165,7 +165,7 @@ func (n *node) restoreAgent(ctx context.Context) error {
 func (n *node) canUndoJoin(ctx context.Context) bool {
 	s, _ := n.askAgent(ctx)
 	partner := s.answer.GetPartnerReport()
-	unfinished := !isConnected(s.report) || s.witnessAnswers && partner != nil && !isConnected(partner)
+	unfinished := !isConnected(s.report) || (s.witnessAnswers && partner != nil && !isConnected(partner))
 	return ctx.Err() == nil && unfinished && n.checkWhole(ctx, n.found.conf) == nil
 }
 
@@ -179,9 +179,11 @@ func (n *node) undoJoin(ctx context.Context) error {
 		return err
 	}
 	// The former server must not vote for this node while the witness may vote for the partner; see requestFormerDevice.
-	former, risk := n.found.qdevice, "a split may leave both nodes quorate"
+	former := n.found.qdevice
+	risk := "a split may leave both nodes quorate"
 	if former.active && n.found.qdeviceRestarted && !n.found.conf.usesAgent {
-		n.found.qdevice, risk = unitState{}, "corosync-qdevice stays off here"
+		n.found.qdevice = unitState{}
+		risk = "corosync-qdevice stays off here"
 	}
 	if err := n.restoreDevice(ctx); err != nil {
 		return err
@@ -228,7 +230,8 @@ func (n *node) followRollback(ctx context.Context) error {
 	if err := n.checkWhole(ctx, c); err != nil {
 		return err
 	}
-	if n.found, err = n.loadUndo(); err != nil {
+	n.found, err = n.loadUndo()
+	if err != nil {
 		return err
 	}
 	if !c.usesAgent {
@@ -252,7 +255,7 @@ func (n *node) canUndoLeave(ctx context.Context, restored corosync.Settings) boo
 	case n.found.installed == "" || !c.usesAgent: // this command has not edited the file
 		return true
 	}
-	return restored.Device == nil || s.witnessAnswers && isConnected(s.answer.GetPartnerReport())
+	return restored.Device == nil || (s.witnessAnswers && isConnected(s.answer.GetPartnerReport()))
 }
 
 // explainRollback adds the result of a rollback to the failure that has caused it.

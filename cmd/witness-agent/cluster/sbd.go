@@ -66,12 +66,14 @@ func (s sbd) checkTimeout(syncTimeout time.Duration) error {
 }
 
 func (n *node) loadSBD() (s sbd, err error) {
-	if s.path = filepath.Join(n.etc, "default", "sbd"); !filesys.MayExist(s.path) {
+	s.path = filepath.Join(n.etc, "default", "sbd")
+	if !filesys.MayExist(s.path) {
 		s.path = filepath.Join(n.etc, "sysconfig", "sbd")
 	}
 	raw, err := configfile.Read(s.path)
 	variable := func(name string) string { return findVariable(string(raw), name) }
-	timeout, options := cmp.Or(variable("SBD_WATCHDOG_TIMEOUT"), "5"), variable("SBD_OPTS")
+	timeout := cmp.Or(variable("SBD_WATCHDOG_TIMEOUT"), "5")
+	options := variable("SBD_OPTS")
 	for _, option := range regexp.MustCompile(`(?:^|\s)-([1d])\s*(\S+)`).FindAllStringSubmatch(options, -1) {
 		if option[1] == "1" {
 			timeout = option[2]

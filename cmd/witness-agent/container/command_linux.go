@@ -99,7 +99,7 @@ func checkHealth(ctx context.Context, path string, out io.Writer) error {
 		return err
 	}
 	for _, s := range report.Instances {
-		works := s.Writable || s.Replicating && s.Role != agentfile.StatusPrimary
+		works := s.Writable || (s.Replicating && s.Role != agentfile.StatusPrimary)
 		if !works || !s.Responsive {
 			return errors.New("the database neither accepts writes nor replicates; run witness-agent status")
 		}

@@ -25,10 +25,12 @@ func (h *host) configure() (err error) {
 	if h.partner == "" {
 		return errors.New("name the other host of the pair with --partner")
 	}
-	if h.image, err = findImage(); err != nil {
+	h.image, err = findImage()
+	if err != nil {
 		return err
 	}
-	if h.volume, err = findVolume(h.image.officialDataDir()); err != nil {
+	h.volume, err = findVolume(h.image.officialDataDir())
+	if err != nil {
 		return err
 	}
 	text, err := os.ReadFile(h.config)
@@ -38,10 +40,12 @@ func (h *host) configure() (err error) {
 	if err != nil {
 		return err
 	}
-	if h.c, err = config.Load(h.config); err != nil {
+	h.c, err = config.Load(h.config)
+	if err != nil {
 		return err
 	}
-	if h.db, err = openDatabase(h.c); err != nil {
+	h.db, err = openDatabase(h.c)
+	if err != nil {
 		return err
 	}
 	h.dataDir = h.db.dataDir()
@@ -64,7 +68,8 @@ func (h *host) writeConfig() error {
 	if err != nil {
 		return fmt.Errorf("get the host name: %w", err)
 	}
-	name, v := cmp.Or(h.host, hostname), h.volume
+	name := cmp.Or(h.host, hostname)
+	v := h.volume
 	address := cmp.Or(h.address, name)
 	text, err := json.MarshalIndent(section{ // JSON is YAML.
 		"host": name, "state_dir": v.agentPath("state"), "witness": section{"endpoints": h.witness},

@@ -101,7 +101,8 @@ func (d database) startUnmanaged(ctx context.Context, pairs pairFinder, log io.W
 		return err
 	}
 	cmd := s.command(context.WithoutCancel(ctx), d.image.serverCommand(s.dataDir)...)
-	cmd.Dir, cmd.SysProcAttr.Setsid = s.dataDir, true
+	cmd.Dir = s.dataDir
+	cmd.SysProcAttr.Setsid = true
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the database: %w", err)
 	}

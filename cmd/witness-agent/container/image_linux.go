@@ -63,7 +63,8 @@ func findImage() (image, error) {
 // readVariable returns an environment variable, or the content of the file that NAME_FILE names. It then sets the
 // variable, for the initialization scripts.
 func readVariable(name string) (string, error) {
-	value, file := os.Getenv(name), os.Getenv(name+"_FILE")
+	value := os.Getenv(name)
+	file := os.Getenv(name + "_FILE")
 	switch {
 	case file == "":
 		return value, nil
@@ -98,7 +99,9 @@ type server struct {
 
 func (s server) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", s.log, s.log
+	cmd.Dir = "/"
+	cmd.Stdout = s.log
+	cmd.Stderr = s.log
 	cmd.Env = append(os.Environ(), s.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.user}
 	return cmd

@@ -86,7 +86,8 @@ func (mariaDBImage) createDatabase(ctx context.Context, s server) error {
 	values := map[string]string{}
 	for _, name := range []string{"DATABASE", "USER", "PASSWORD", "ROOT_PASSWORD", "ROOT_HOST"} {
 		var err error
-		if values[name], err = readMariaDBVariable(name); err != nil {
+		values[name], err = readMariaDBVariable(name)
+		if err != nil {
 			return err
 		}
 	}
@@ -149,7 +150,8 @@ func (mariaDBImage) admitAgents(ctx context.Context, s server) error {
 	if password != "" {
 		sql += " or mysql_native_password using password(" + quoteText(password) + ")"
 	}
-	s.user, s.env = nil, []string{"MYSQL_PWD=" + password}
+	s.user = nil
+	s.env = []string{"MYSQL_PWD=" + password}
 	if err := s.run(ctx, sql, mariaDBClient()...); err != nil {
 		return fmt.Errorf("log in as root; set MARIADB_ROOT_PASSWORD to the existing database's password: %w", err)
 	}

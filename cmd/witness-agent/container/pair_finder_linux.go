@@ -71,7 +71,8 @@ func awaitFirstAnswer(
 ) (bool, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers, failures := make([]bool, len(nodes)), make([]error, len(nodes))
+	answers := make([]bool, len(nodes))
+	failures := make([]error, len(nodes))
 	var asking sync.WaitGroup
 	for n, node := range nodes {
 		asking.Go(func() {

@@ -89,7 +89,8 @@ func (s *supervisor) run(ctx context.Context, prepareArgs []string) error {
 	exits := make(chan os.Signal, 1)
 	signal.Notify(exits, unix.SIGCHLD)
 	defer signal.Stop(exits)
-	if s.child, err = s.start(nil, prepareArgs...); err != nil {
+	s.child, err = s.start(nil, prepareArgs...)
+	if err != nil {
 		return err
 	}
 	var maintenance sync.WaitGroup
@@ -102,7 +103,8 @@ func (s *supervisor) run(ctx context.Context, prepareArgs []string) error {
 	for stop := ctx.Done(); ; {
 		select {
 		case <-stop:
-			stop, s.stopping = nil, true
+			stop = nil
+			s.stopping = true
 			s.forwardStop()
 		case message := <-notifications:
 			s.handleNotification(message)
@@ -142,7 +144,8 @@ func (s *supervisor) reap() (status unix.WaitStatus, exited bool) {
 		case pid <= 0:
 			return status, exited
 		case pid == s.child:
-			status, exited = its, true
+			status = its
+			exited = true
 		}
 	}
 }
@@ -150,8 +153,10 @@ func (s *supervisor) reap() (status unix.WaitStatus, exited bool) {
 // handleExit reports whether the container ends. That kills the database, so it never does for a failure of an agent
 // that may have one.
 func (s *supervisor) handleExit(status unix.WaitStatus) (done bool, err error) {
-	succeeded, wasReady := status.Exited() && status.ExitStatus() == 0, s.ready
-	s.child, s.ready = 0, false
+	succeeded := status.Exited() && status.ExitStatus() == 0
+	wasReady := s.ready
+	s.child = 0
+	s.ready = false
 	switch {
 	case s.stopping && (succeeded || !wasReady):
 		return true, nil
@@ -183,10 +188,11 @@ func describeExit(status unix.WaitStatus) string {
 func (s *supervisor) startAgent() {
 	var err error
 	s.silence = 0
-	if s.child, err = s.start([]string{
+	s.child, err = s.start([]string{
 		"NOTIFY_SOCKET=" + s.notifySocket, fmt.Sprint("WATCHDOG_USEC=", watchdogTimeout.Microseconds()),
 		"WITNESS_AGENT_AT_END=1",
-	}, "run", "--config", s.config); err != nil {
+	}, "run", "--config", s.config)
+	if err != nil {
 		s.printf("%v", err)
 	}
 }
@@ -203,7 +209,8 @@ func (s *supervisor) handleTick() {
 	if s.ready {
 		limit = watchdogTimeout
 	}
-	if s.silence += tickInterval; s.silence == limit {
+	s.silence += tickInterval
+	if s.silence == limit {
 		s.printf("the agent has not responded for %v; killing it", limit)
 		s.signal(unix.SIGKILL)
 	}
@@ -212,7 +219,9 @@ func (s *supervisor) handleTick() {
 func (s *supervisor) handleNotification(message string) {
 	switch strings.TrimSpace(message) {
 	case systemd.Ready:
-		s.ready, s.everReady, s.silence = true, true, 0
+		s.ready = true
+		s.everReady = true
+		s.silence = 0
 		s.forwardStop()
 	case systemd.Watchdog:
 		s.silence = 0
@@ -248,7 +257,8 @@ func (s *supervisor) listenForNotifications() (messages <-chan string, closeSock
 	if err != nil {
 		return nil, nil, fmt.Errorf("create the watchdog's socket: %w", errors.Join(err, os.Remove(dir)))
 	}
-	received, closed := make(chan string), make(chan struct{})
+	received := make(chan string)
+	closed := make(chan struct{})
 	go func() {
 		buffer := make([]byte, 4096)
 		for n, err := conn.Read(buffer); err == nil; n, err = conn.Read(buffer) {
@@ -260,7 +270,8 @@ func (s *supervisor) listenForNotifications() (messages <-chan string, closeSock
 	}()
 	return received, func() {
 		close(closed)
-		_, _ = conn.Close(), os.RemoveAll(dir)
+		_ = conn.Close()
+		_ = os.RemoveAll(dir)
 	}, nil
 }
 

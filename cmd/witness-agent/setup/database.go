@@ -307,7 +307,8 @@ func (s *setup) runDoctor(ctx context.Context, c config.Config, partner string) 
 // printOutcome prints the findings that matter and the next step. It fails if the host is not ready.
 func (s *setup) printOutcome(host string, found []doctor.Finding) error {
 	var left []doctor.Finding
-	bad, alone := false, false
+	bad := false
+	alone := false
 	for _, f := range found {
 		switch {
 		case strings.HasSuffix(f.Check, ": partner") && f.Result != doctor.Good && !s.mirror:

@@ -64,7 +64,8 @@ func (s *setup) applyRole(
 	case exists(filepath.Join(dir, spec.Setup.PairedMarker)):
 		s.printLine("pair: this host is in pair %s; keeping its data in %s", p.GetName(), dir)
 	case p.GetPrimary() != host:
-		s.mirror, s.replica = p.GetMirror() == host, p.GetMirror() != host
+		s.mirror = p.GetMirror() == host
+		s.replica = p.GetMirror() != host
 		s.printLine("pair: this host is a standby in pair %s, and needs a copy of %s", p.GetName(), p.GetPrimary())
 	default:
 		if _, hasData := spec.Setup.Vacate(ctx, partner, false, true); hasData == nil {

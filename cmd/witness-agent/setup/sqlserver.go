@@ -135,7 +135,10 @@ func (s *setup) planSQLServer(ctx context.Context, c config.Config, i *config.In
 		}
 	}
 	o := s.sql.Options
-	o.Mode, o.Partner, o.Second, o.ConfigDir = modeOf(s.sql.engine), s.partner, s.mirror, filepath.Dir(s.path)
+	o.Mode = modeOf(s.sql.engine)
+	o.Partner = s.partner
+	o.Second = s.mirror
+	o.ConfigDir = filepath.Dir(s.path)
 	var plan *sqlserversetup.Plan
 	var err error
 	if i != nil {
@@ -162,7 +165,8 @@ func (s *setup) configureSQLServer(plan *sqlserversetup.Plan) (config.Config, er
 	if err != nil {
 		return config.Config{}, err
 	}
-	c, quote := plan.Config, strconv.Quote
+	c := plan.Config
+	quote := strconv.Quote
 	values["instances.name"], values["instances.engine"] = "main", sqlserverdoctor.EngineName(plan.Mode)
 	values["instances.gate.listen"] = quote(plan.Gate)
 	values["instances.gate.exclusive"] = strconv.FormatBool(plan.Gate != "")
@@ -230,16 +234,19 @@ func (s *setup) examineSQLServer(ctx context.Context, c config.Config, plan *sql
 	name := c.Instances[at].Name
 	options := doctor.Options{Fix: true, Partners: map[string]string{name: sqlserversetup.WithPort(s.partner, port)}}
 	var left []doctor.Finding
-	bad, othersPending := false, false
+	bad := false
+	othersPending := false
 	for _, f := range doctor.Examine(ctx, c, options) {
 		switch check, own := strings.CutPrefix(f.Check, name+": "); {
 		case f.Result == doctor.Good && check != "fixed":
 		case own && len(plan.Missing) > 0 && sqlserverdoctor.NeedsReplication(check):
 			othersPending = true
 		case own && sqlserverdoctor.IsRemote(check):
-			left, othersPending = append(left, f), true
+			left = append(left, f)
+			othersPending = true
 		default:
-			left, bad = append(left, f), bad || f.Result == doctor.Bad
+			left = append(left, f)
+			bad = bad || f.Result == doctor.Bad
 		}
 	}
 	if err := PrintFindings(s.out, left); err != nil {

@@ -52,7 +52,8 @@ func (s *setup) printNextSteps(c config.Config, plan *sqlserversetup.Plan, other
 	}
 	_, port, _ := net.SplitHostPort(plan.Config.Address())
 	s.printLine("  %d. witness-agent doctor --partner %s", step, s.shellQuote(sqlserversetup.WithPort(s.partner, port)))
-	primary, mirror := c.Host, s.shellQuote(hostName(s.partner))
+	primary := c.Host
+	mirror := s.shellQuote(hostName(s.partner))
 	if s.mirror || plan.Secondary {
 		primary, mirror = mirror, primary // the first host becomes the primary
 	}

@@ -23,7 +23,8 @@ type allowlist map[string]class
 
 // parseAllowlist reads "owner: name name=class ...". A name without a class is harmless, and "*" stands for any name.
 func parseAllowlist(source string) allowlist {
-	list, owner := allowlist{}, ""
+	list := allowlist{}
+	owner := ""
 	for word := range strings.FieldsSeq(source) {
 		if name, ok := strings.CutSuffix(word, ":"); ok {
 			owner = name

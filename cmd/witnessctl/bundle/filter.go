@@ -155,7 +155,8 @@ func (f *Filter) filterDetail(name, value string, sibling func(string) string) s
 
 // filterRule keeps the type, database, user, address and method. Options may hold an LDAP or RADIUS password.
 func (f *Filter) filterRule(name, value string) string {
-	words, columns := strings.Fields(value), 5
+	words := strings.Fields(value)
+	columns := 5
 	if strings.HasPrefix(value, "local") {
 		columns = 4
 	}
@@ -201,7 +202,8 @@ type documentWalk struct {
 
 // filterValue filters the value of one key. If it is a section, its keys are listed under owner.
 func (w *documentWalk) filterValue(name, owner string, c class, value any, sibling func(string) string) any {
-	if w.values++; w.values > maxValues || value == nil {
+	w.values++
+	if w.values > maxValues || value == nil {
 		return nil
 	}
 	switch v := value.(type) {
@@ -235,11 +237,14 @@ func (w *documentWalk) filterSection(owner string, values map[string]any) map[st
 			kept[w.omit(owner+".*", false)] = nil
 			continue
 		}
-		name, below := owner+"."+key, key
+		name := owner + "." + key
+		below := key
 		sibling := func(other string) string { return fmt.Sprint(values[other]) }
 		c, listed := w.list[name]
 		if wildcard, ok := w.list[owner+".*"]; ok && !listed {
-			c, below, sibling = wildcard, owner+".*", func(string) string { return key }
+			c = wildcard
+			below = owner + ".*"
+			sibling = func(string) string { return key }
 		}
 		kept[key] = w.filterValue(name, below, c, value, sibling)
 	}

@@ -21,15 +21,18 @@ func (f *Filter) filterJournal(program string, journal []byte) []byte {
 	prefix := regexp.MustCompile(`^(\d{4}-\d\d-\d\dT[\d:.+-]+ [\w.-]+ )([^\s\[]+)(\[\d+\])?: `)
 	var b bytes.Buffer
 	for line := range strings.Lines(string(journal)) {
-		line, sender := strings.TrimRight(line, "\r\n"), program
+		line := strings.TrimRight(line, "\r\n")
+		sender := program
 		if m := prefix.FindStringSubmatch(line); m != nil {
-			line, sender = line[len(m[0]):], m[2]
+			line = line[len(m[0]):]
+			sender = m[2]
 			if sender != program && sender != "systemd" {
 				m[2] = f.filterText("journal.sender", sender)
 			}
 			b.WriteString(m[1] + m[2] + m[3] + ": ")
 		}
-		kept, ours := "", false
+		kept := ""
+		ours := false
 		if sender == program {
 			kept, ours = f.filterLogLine(line)
 		}
@@ -88,7 +91,8 @@ func parseTextLine(line string) (attrs []attribute) {
 		a := attribute{key: key}
 		if strings.HasPrefix(rest, `"`) {
 			var err error
-			if a.raw, err = strconv.QuotedPrefix(rest); err != nil {
+			a.raw, err = strconv.QuotedPrefix(rest)
+			if err != nil {
 				return nil
 			}
 			a.value, _ = strconv.Unquote(a.raw) // QuotedPrefix has checked it
@@ -96,7 +100,8 @@ func parseTextLine(line string) (attrs []attribute) {
 			a.raw, _, _ = strings.Cut(rest, " ")
 			a.value = a.raw
 		}
-		attrs, line = append(attrs, a), strings.TrimPrefix(rest[len(a.raw):], " ")
+		attrs = append(attrs, a)
+		line = strings.TrimPrefix(rest[len(a.raw):], " ")
 	}
 	return attrs
 }

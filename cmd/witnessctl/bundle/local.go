@@ -189,9 +189,12 @@ func RunProgram(ctx context.Context, w io.Writer, command ...string) error {
 		}
 	}
 	cmd := exec.CommandContext(ctx, program, command[1:]...)
-	stdout, stderr := &tailBuffer{}, &tailBuffer{limit: 4 << 10}
-	cmd.Stdout, cmd.Stderr = io.MultiWriter(w, stdout), stderr
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, killDelay
+	stdout := &tailBuffer{}
+	stderr := &tailBuffer{limit: 4 << 10}
+	cmd.Stdout = io.MultiWriter(w, stdout)
+	cmd.Stderr = stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = killDelay
 	err := cmd.Run()
 	_, printed := stdout.lastLines() // with a limit of 0, any output is truncated
 	switch message, _ := stderr.lastLines(); {

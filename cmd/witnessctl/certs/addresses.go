@@ -26,7 +26,8 @@ func (d Dir) nodeAddresses(name string, given []string) ([]string, error) {
 	}
 	addresses, err := d.configuredAddresses(name)
 	if err != nil {
-		return nil, &cmdline.UsageError{Text: err.Error(), Remedy: "fix that file, or name the node's addresses with --address"}
+		return nil, &cmdline.UsageError{Text: err.Error(),
+			Remedy: "fix that file, or name the node's addresses with --address"}
 	}
 	former, err := readCert(d.Path(filepath.Join("nodes", name, CertFile)))
 	if errors.Is(err, fs.ErrNotExist) {

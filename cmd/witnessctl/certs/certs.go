@@ -131,8 +131,9 @@ func setTrusted(a *authority.Authority, files []string) error {
 		for _, cert := range list {
 			for _, u := range cert.URIs {
 				if u.Scheme == identity.Scheme && u.Host != a.Witness() {
-					return cmdline.UsageErrorf("%s belongs to witness %s, but this CA belongs to witness %s: peers of different witnesses "+
-						"cannot connect", path, u.Host, a.Witness())
+					return cmdline.UsageErrorf(
+						"%s belongs to witness %s, but this CA belongs to witness %s: peers of different witnesses "+
+							"cannot connect", path, u.Host, a.Witness())
 				}
 			}
 		}

@@ -70,7 +70,8 @@ func describeCertificate(path string, cert *x509.Certificate) output.Certificate
 		Expires: cert.NotAfter, Issuer: cert.Issuer.String(), Authority: hex.EncodeToString(cert.AuthorityKeyId)}
 	one.Addresses = authority.Addresses(cert)
 	if cert.IsCA {
-		one.Identity, one.Authority = "authority "+cert.Subject.CommonName, hex.EncodeToString(cert.SubjectKeyId)
+		one.Identity = "authority " + cert.Subject.CommonName
+		one.Authority = hex.EncodeToString(cert.SubjectKeyId)
 	} else if _, err := identity.Of(cert); err != nil {
 		one.Trouble = err.Error()
 	}
@@ -84,7 +85,9 @@ func (d Dir) describeRevocations(path string, list *x509.RevocationList) []outpu
 		one := output.Certificate{File: path, Serial: e.SerialNumber.Text(16), Issuer: list.Issuer.String(),
 			Authority: hex.EncodeToString(list.AuthorityKeyId), Revoked: e.RevocationTime}
 		if cert := issued[one.Serial]; cert != nil {
-			one.Identity, one.From, one.Expires = ownerOf(cert), cert.NotBefore, cert.NotAfter
+			one.Identity = ownerOf(cert)
+			one.From = cert.NotBefore
+			one.Expires = cert.NotAfter
 		}
 		all = append(all, one)
 	}

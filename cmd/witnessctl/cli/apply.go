@@ -104,11 +104,13 @@ func (a *applier) apply(ctx context.Context, files []manifest.File) error {
 		return &cmdline.UsageError{Text: a.reportProblems(problems), Remedy: "correct the files; nothing was changed"}
 	}
 	var err error
-	if a.live, err = a.run.readLivePairs(ctx); err != nil {
+	a.live, err = a.run.readLivePairs(ctx)
+	if err != nil {
 		return err
 	}
 	a.result.Warnings = append(a.result.Warnings, warnings...)
-	a.options.By, a.options.User = a.run.globals.by, a.run.who
+	a.options.By = a.run.globals.by
+	a.options.User = a.run.who
 	plans, problems := manifest.PlanAll(wanted, a.live, a.options)
 	if len(problems) > 0 {
 		return &client.RefusalError{
@@ -161,7 +163,9 @@ func (r *applyResult) format(v view.View) string {
 	if r.DryRun {
 		suffix = ""
 	}
-	changed, pending, unchecked := 0, 0, 0
+	changed := 0
+	pending := 0
+	unchecked := 0
 	for _, p := range r.Pairs {
 		if len(p.Pending) > 0 {
 			pending++

@@ -92,7 +92,8 @@ func (w *manifestWalker) walk(dir string) error {
 		return err
 	}
 	for _, entry := range entries {
-		path, hidden := filepath.Join(dir, entry.Name()), strings.HasPrefix(entry.Name(), ".")
+		path := filepath.Join(dir, entry.Name())
+		hidden := strings.HasPrefix(entry.Name(), ".")
 		switch info, err := os.Stat(path); {
 		case hidden && !entry.Type().IsRegular():
 		case err != nil: // A broken link may stand for a directory of pairs.

@@ -25,7 +25,8 @@ const (
 )
 
 func (p *pairResult) setPlan(plan manifest.Plan) {
-	p.plan, p.Pending = plan, []manifest.Change{}
+	p.plan = plan
+	p.Pending = []manifest.Change{}
 	for _, step := range plan.Steps {
 		p.Pending = append(p.Pending, step.Changes...)
 	}
@@ -43,9 +44,11 @@ func (p *pairResult) addNotes(notes []string) {
 // converge runs the plans in rounds, so that a pair that must wait does not delay the others. It stops at the first
 // error: a wrong setting should not reach a whole fleet.
 func (a *applier) converge(ctx context.Context) error {
-	timeout, hint := a.run.waitTimeout, ""
+	timeout := a.run.waitTimeout
+	hint := ""
 	if a.noWait {
-		timeout, hint = applyStepTimeout, " with --wait"
+		timeout = applyStepTimeout
+		hint = " with --wait"
 	}
 	var since time.Time // the end of the first round
 	var waited time.Duration
@@ -112,13 +115,15 @@ func (a *applier) advance(ctx context.Context, p *pairResult, waited time.Durati
 		case slices.ContainsFunc(sent, func(c manifest.Change) bool { return slices.Contains(p.Pending, c) }):
 			return &client.RefusalError{Detail: "the witness has ignored a change", Remedy: "upgrade all nodes"}
 		case len(plan.Steps) == 0:
-			if p.waitsFor = ""; !a.noWait {
+			p.waitsFor = ""
+			if !a.noWait {
 				p.waitsFor = findUnsettled(a.live[p.Name], waited)
 			}
 			return nil
 		}
 		step := plan.Steps[0]
-		if p.waitsFor = step.WaitsFor; p.waitsFor != "" {
+		p.waitsFor = step.WaitsFor
+		if p.waitsFor != "" {
 			return nil
 		}
 		after, err := a.send(ctx, step.Request)
@@ -133,7 +138,10 @@ func (a *applier) advance(ctx context.Context, p *pairResult, waited time.Durati
 		if q, ok := step.Request.(*witnessv1.SetPolicyRequest); ok {
 			p.addNotes(view.TimingWarnings(after, q.GetPolicy()))
 		}
-		a.live[p.Name], a.result.Changed, sent, waited = after, true, step.Changes, 0
+		a.live[p.Name] = after
+		a.result.Changed = true
+		sent = step.Changes
+		waited = 0
 	}
 }
 

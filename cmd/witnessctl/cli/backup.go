@@ -86,7 +86,8 @@ func (d *backupWriter) Reset() error {
 	if err = errors.Join(err, d.file.Truncate(0)); err != nil || len(d.recipients) == 0 {
 		return err
 	}
-	if d.encryptor, err = age.Encrypt(d.file, d.recipients...); err != nil {
+	d.encryptor, err = age.Encrypt(d.file, d.recipients...)
+	if err != nil {
 		return fmt.Errorf("encrypt the backup: %w", err)
 	}
 	return nil

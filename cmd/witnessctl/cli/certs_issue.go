@@ -42,7 +42,9 @@ func (c *certCommands) issueCommand(kind identity.Kind) *cobra.Command {
 	cmd.Flags().BoolVar(&renew, "renew", false, "replace the existing certificate and key; the former certificate "+
 		"is kept as tls-SERIAL.crt")
 	cmd.RunE = c.runE(func(_ context.Context, args []string) error {
-		who.Name, who.Role, who.Labels = args[0], identity.Role(role), labels
+		who.Name = args[0]
+		who.Role = identity.Role(role)
+		who.Labels = labels
 		m, err := c.dir.Issue(who, addresses, request, time.Duration(days)*certs.Day, renew)
 		if err != nil {
 			return err

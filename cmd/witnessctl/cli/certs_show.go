@@ -48,7 +48,9 @@ func certTable(v view.View, all []output.Certificate, now time.Time) string {
 	t := table.Table{Columns: []table.Column{{Title: "FILE"}, {Title: "IDENTITY"}, {Title: "LEFT", Right: true},
 		{Title: "EXPIRES"}, {Title: "CA", Drop: 2}, {Title: "SERIAL", Drop: 1}}}
 	for _, s := range all {
-		who, left, end := table.Cell{Text: s.Identity}, validityCell(s, now), s.Expires.Format(time.DateOnly)
+		who := table.Cell{Text: s.Identity}
+		left := validityCell(s, now)
+		end := s.Expires.Format(time.DateOnly)
 		switch {
 		case s.Trouble != "":
 			who = table.Cell{Text: s.Trouble, Style: table.Bad}

@@ -50,7 +50,8 @@ func (r *runner) startProcedure(
 ) (startedProcedure, error) {
 	id, answer, err := start()
 	if err == nil {
-		b.id, b.response = id, answer
+		b.id = id
+		b.response = answer
 		return b, nil
 	}
 	refusal, ok := errors.AsType[*client.RefusalError](err)
@@ -107,7 +108,7 @@ func (r *runner) finishProcedure(ctx context.Context, b startedProcedure, noWait
 	what := view.Kind(b.kind) + " of " + b.pair.GetName()
 	if b.kind == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED ||
 		b.kind == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA ||
-		b.kind == witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE && b.pair.GetPolicy().GetStrict() {
+		(b.kind == witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE && b.pair.GetPolicy().GetStrict()) {
 		r.warnIfDrained(b.pair, cmp.Or(b.target, b.pair.GetMirror()))
 	}
 	if noWait {

@@ -134,13 +134,14 @@ check any other node that is unreachable: the cluster is then removed with a war
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completeCluster,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
-		q.Cluster, q.By = args[0], r.globals.by
+		q.Cluster = args[0]
+		q.By = r.globals.by
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.RemoveCluster, q, "STALE_REVISION")
 		if err != nil {
 			return err
 		}
 		isUnreachable := func(n *witnessv1.ClusterNode) bool { return !n.GetReporting() }
-		if c := a.GetCluster(); q.GetForce() || c.GetEpoch() > 0 && slices.ContainsFunc(c.GetNodes(), isUnreachable) {
+		if c := a.GetCluster(); q.GetForce() || (c.GetEpoch() > 0 && slices.ContainsFunc(c.GetNodes(), isUnreachable)) {
 			r.progress.PrintNote("if corosync.conf still has the quorum device, losing a node now costs quorum: " +
 				"run witness-agent cluster leave on both nodes")
 		}

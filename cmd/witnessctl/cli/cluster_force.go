@@ -73,7 +73,8 @@ func (r *runner) forceVote(
 	c := view.ClusterOf(before.GetCluster(), false)
 	q.Cluster, q.By, q.ExpectedEpoch = c.GetId(), r.globals.by, cmp.Or(q.GetExpectedEpoch(), c.GetEpoch())
 	if off := c.FindHostOff(); q.GetHostOff() == "" {
-		if r.progress.PrintNote(c.Line()); off == "" {
+		r.progress.PrintNote(c.Line())
+		if off == "" {
 			return nil, &client.RefusalError{Reason: reasonHostOff, Detail: "no node is waiting for a partner that is off"}
 		}
 		q.HostOff, err = r.promptForHost(ctx, fmt.Sprintf("Is %s powered off? If not, both nodes may have quorum.\n"+

@@ -66,7 +66,8 @@ func addCompletionCommand(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {
-			cmd.Args, cmd.RunE = cobra.ArbitraryArgs, missingShell
+			cmd.Args = cobra.ArbitraryArgs
+			cmd.RunE = missingShell
 			cmd.Short = "print a shell completion script"
 			for _, shell := range cmd.Commands() {
 				shell.Short = "print the completion script for " + shell.Name()
@@ -139,7 +140,7 @@ func (r *runner) completeReplica(
 func (r *runner) suggestHosts(cmd *cobra.Command, args []string, prefix string, onlyReplicas bool) []cobra.Completion {
 	var found []cobra.Completion
 	for _, p := range r.listPairsQuickly(cmd) {
-		if len(args) == 0 || args[0] != p.GetName() && args[0] != p.GetId() {
+		if len(args) == 0 || (args[0] != p.GetName() && args[0] != p.GetId()) {
 			continue
 		}
 		for _, m := range view.AllMembers(p) {

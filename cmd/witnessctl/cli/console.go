@@ -51,11 +51,13 @@ its handover policy. The console stops when this command exits.`,
 		}
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort(address, strconv.Itoa(int(port))))
 		if err != nil {
-			return &cmdline.UsageError{Text: fmt.Sprintf("listen for a browser: %v", err), Remedy: "choose another --port, or omit it"}
+			return &cmdline.UsageError{Text: fmt.Sprintf("listen for a browser: %v", err),
+				Remedy: "choose another --port, or omit it"}
 		}
 		options := browser.Options{Witness: conn, Key: rand.Text(), Zone: r.zone, Name: r.who.Witness}
 		if r.who.Role == "" || r.who.Role.Includes(identity.Operator) {
-			options.By, options.Admin = r.globals.by, r.who.Role != identity.Operator
+			options.By = r.globals.by
+			options.Admin = r.who.Role != identity.Operator
 		}
 		if r.globals.insecure {
 			options.Warning = warnInsecure

@@ -32,7 +32,8 @@ func (r *runner) repeatInsecureWarning() {
 		return
 	}
 	_, height := r.size()
-	if r.lines++; r.lines >= height-1 {
+	r.lines++
+	if r.lines >= height-1 {
 		r.lines = 0
 		r.progress.PrintNote(warnInsecure)
 	}

@@ -121,7 +121,7 @@ func (r *runner) reportError(cmd *cobra.Command, err error) int {
 			e.Word = c.word
 		}
 	}
-	if r.globals.json || r.globals.output == outputJSON || r.settings != nil && r.settings.Output == outputJSON {
+	if r.globals.json || r.globals.output == outputJSON || (r.settings != nil && r.settings.Output == outputJSON) {
 		if line, err := json.Marshal(map[string]output.ErrorDocument{"error": e}); err == nil {
 			r.printStderr("%s\n", line)
 			return e.Code
@@ -155,24 +155,32 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 		err = cmdline.UsageErrorf("%v", err)
 	}
 	if wrong, ok := errors.AsType[*cmdline.UsageError](err); ok {
-		e.Code, e.Why = exitUsage, wrong.Text
+		e.Code = exitUsage
+		e.Why = wrong.Text
 		e.Do = cmp.Or(wrong.Remedy, "see "+cmd.CommandPath()+" --help")
 		return e
 	}
 	if end, ok := errors.AsType[*notDoneError](err); ok {
 		o := end.outcome
-		e.Code, e.Why, e.Reason = exitNotDone, cmp.Or(o.GetDetail(), "the witness gives no reason"), o.GetReason()
+		e.Code = exitNotDone
+		e.Why = cmp.Or(o.GetDetail(), "the witness gives no reason")
+		e.Reason = o.GetReason()
 		e.Do = about.RemedyFor(o.GetReason(), cmd)
 		return e
 	}
 	if back, ok := errors.AsType[*rolledBackError](err); ok {
-		e.Code, e.Why, e.Do = exitRefused, back.why, "it was rolled back on both hosts; fix the cause and retry"
+		e.Code = exitRefused
+		e.Why = back.why
+		e.Do = "it was rolled back on both hosts; fix the cause and retry"
 	}
 	if late, ok := errors.AsType[*waitTimeoutError](err); ok {
 		e.Code, e.Why, e.Do = exitRefused, late.Error(), about.DefaultRemedy()
 	}
 	if r, ok := errors.AsType[*client.RefusalError](err); ok {
-		e.Code, e.Why, e.Reason, e.Metadata = exitRefused, r.Detail, r.Reason, r.Metadata
+		e.Code = exitRefused
+		e.Why = r.Detail
+		e.Reason = r.Reason
+		e.Metadata = r.Metadata
 		about.Pair = cmp.Or(about.Pair, r.Metadata["pair"])
 		e.Do = cmp.Or(about.SuggestNames(), r.Remedy, about.RemedyFor(r.Reason, cmd))
 		if r.OutcomeUnknown {
@@ -196,7 +204,8 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 		e.Code, e.Do = exitUnreached, o.remedy()
 	}
 	if i, ok := errors.AsType[*client.CanceledError](err); ok || errors.Is(err, context.Canceled) {
-		e.Code, e.Why = exitInterrupted, ""
+		e.Code = exitInterrupted
+		e.Why = ""
 		if ok && i.OutcomeUnknown {
 			e.Why = "the request was sent, and it is not known whether it was accepted"
 		}

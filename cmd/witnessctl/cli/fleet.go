@@ -85,10 +85,12 @@ func (r *runner) restartPairs(ctx context.Context, o *campaignOptions, patterns 
 	if err != nil {
 		return err
 	}
-	if o.order.Pairs, err = matchPairs(a.GetPairs(), patterns, pending); err != nil {
+	o.order.Pairs, err = matchPairs(a.GetPairs(), patterns, pending)
+	if err != nil {
 		return err
 	}
-	if o.order.Selector = nil; proto.Size(o.order) > maxListBytes {
+	o.order.Selector = nil
+	if proto.Size(o.order) > maxListBytes {
 		refusal.Remedy += fmt.Sprintf("; %d pairs match, and nodes of earlier releases take about 1,700", len(o.order.Pairs))
 		return refusal
 	}

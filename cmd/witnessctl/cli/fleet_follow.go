@@ -114,7 +114,8 @@ func (f *campaignWatcher) handleUpdate(m *witnessv1.WatchCampaignResponse) (done
 	f.status.Store(&now)
 	elapsed := view.Elapsed(clock.Since(f.start))
 	for _, s := range c.GetSteps() {
-		subject, text := s.GetPair()+"@"+s.GetHost(), view.CampaignStep(c, s)
+		subject := s.GetPair() + "@" + s.GetHost()
+		text := view.CampaignStep(c, s)
 		key := text
 		if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_WAITING {
 			// One line for each reason: a detail can count seconds, and is absent while other steps run.

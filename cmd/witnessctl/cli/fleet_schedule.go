@@ -21,7 +21,8 @@ func (o *campaignOptions) defineAtFlag(cmd *cobra.Command, conflicts ...string) 
 	cmd.Flags().Func("at", "let the witness start it at this `time`: 02:00 (local), 2027-01-09T02:00Z or +2h",
 		func(text string) error {
 			at, err := parseStartTime(text, clock.Now())
-			o.at, o.atText = timestamppb.New(at), text
+			o.at = timestamppb.New(at)
+			o.atText = text
 			return err
 		})
 	for _, name := range conflicts {

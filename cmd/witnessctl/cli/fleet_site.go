@@ -63,7 +63,8 @@ is not promoted, and neither is one that has failed over meanwhile. One failure 
 }
 
 func (r *runner) defineSiteFlags(cmd *cobra.Command, order *witnessv1.CampaignOrder) {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ArbitraryArgs, r.completeWhere
+	cmd.Args = cobra.ArbitraryArgs
+	cmd.ValidArgsFunction = r.completeWhere
 	cmd.Flags().StringVar(&order.To, "to", "", "the host or `place` of the new primaries (required)")
 	cmd.Flags().StringArrayVar(&order.Pairs, "pair", nil, "select a pair by `name` instead of by host (repeatable)")
 	registerCompletion(cmd, "to", r.completeWhere)

@@ -37,14 +37,16 @@ func reflowText(text string, width int) string {
 		if len(open) > 0 {
 			b.WriteString(begins + table.Wrap(strings.Join(open, " "), width, strings.Repeat(" ", len(begins))) + "\n")
 		}
-		open, begins = nil, ""
+		open = nil
+		begins = ""
 	}
 	for line := range strings.SplitSeq(strings.TrimRight(text, "\n"), "\n") {
 		column := strings.LastIndex(line, "  ") + len("  ")
 		switch {
 		case strings.HasPrefix(line, item):
 			end()
-			open, begins = []string{strings.TrimPrefix(line, item)}, item
+			open = []string{strings.TrimPrefix(line, item)}
+			begins = item
 		case begins == item && strings.HasPrefix(line, "    "), begins == "" && line != "" && line[0] != ' ':
 			open = append(open, strings.TrimSpace(line))
 		case len(line) <= width || column > width/2:
@@ -52,7 +54,8 @@ func reflowText(text string, width int) string {
 			b.WriteString(line + "\n")
 		default:
 			end()
-			open, begins = []string{line[column:]}, line[:column]
+			open = []string{line[column:]}
+			begins = line[:column]
 			end()
 		}
 	}

@@ -64,7 +64,8 @@ func (r *runner) checkNodeIsNew(ctx context.Context, q *witnessv1.AddNodeRequest
 	for _, n := range a.GetNodes() {
 		if n.GetId() == q.GetId() && n.GetVoter() &&
 			(n.GetRaftAddress() != q.GetRaftAddress() || n.GetApiAddress() != q.GetApiAddress()) {
-			return &cmdline.UsageError{Text: fmt.Sprintf("%s is already a member of the witness, with --raft %s --api %s", n.GetId(),
+			return &cmdline.UsageError{Text: fmt.Sprintf("%s is already a member of the witness, with --raft %s --api %s",
+				n.GetId(),
 				n.GetRaftAddress(), n.GetApiAddress()), Remedy: "give a new node a unique ID; if this one has moved, add --moved"}
 		}
 	}

@@ -83,7 +83,7 @@ func (v *revision) Set(text string) error {
 // parseMember parses HOST[=INSTANCE]. Without an instance, the witness chooses one.
 func parseMember(text string) (*witnessv1.Member, error) {
 	host, instance, named := strings.Cut(text, "=")
-	if host == "" || named && instance == "" {
+	if host == "" || (named && instance == "") {
 		return nil, cmdline.UsageErrorf("%q is not HOST or HOST=INSTANCE", text)
 	}
 	return &witnessv1.Member{Host: host, Instance: instance}, nil

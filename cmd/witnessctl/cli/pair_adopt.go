@@ -34,7 +34,9 @@ command for each lost host, and again if the witness elects a leader while the p
 			}
 			q.Host = host
 		}
-		q.Pair, q.By, q.ExpectedRevision = args[0], r.globals.by, uint64(e.revision)
+		q.Pair = args[0]
+		q.By = r.globals.by
+		q.ExpectedRevision = uint64(e.revision)
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.AdoptPair, q, e.retryReasons()...)
 		if err != nil {
 			return err

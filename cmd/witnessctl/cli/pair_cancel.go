@@ -35,8 +35,10 @@ If an operation is scheduled for the pair, the output gives the command that can
 				q.Operation, what = a.GetId(), describeActivity(a)
 			}
 		}
-		q.Pair, q.By = args[0], r.globals.by
-		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), e.epoch
+		q.Pair = args[0]
+		q.By = r.globals.by
+		q.ExpectedRevision = uint64(e.revision)
+		q.ExpectedEpoch = e.epoch
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.CancelOperation, q, e.retryReasons()...)
 		if err != nil {
 			return err

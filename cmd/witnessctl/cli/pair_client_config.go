@@ -81,7 +81,7 @@ func (o clientOptions) validate() error {
 		return cmdline.UsageErrorf("pgbouncer needs --pooler HOST:PORT, the address at which the agents reach it")
 	case o.client == "haproxy" && (len(o.poolers) > 0 || o.via != "" || o.database != ""):
 		return cmdline.UsageErrorf("--pooler, --via and --database do not apply to haproxy")
-	case o.balancer != "" && (o.client == "haproxy" || o.via != "" || isDriver && len(o.poolers) > 0):
+	case o.balancer != "" && (o.client == "haproxy" || o.via != "" || (isDriver && len(o.poolers) > 0)):
 		return cmdline.UsageErrorf("--balancer does not apply to haproxy, with --via, or to a driver with --pooler")
 	case o.balancer != "" && parseClientAddress(o.balancer, "").Host == "":
 		return cmdline.UsageErrorf("--balancer %q is not HOST:PORT", o.balancer)
@@ -150,7 +150,9 @@ func describeForClients(pair *witnessv1.Pair) (clientconfig.Pair, error) {
 				own = append(own, vip)
 			}
 		}
-		p.Engine, p.Hosts, vips = cmp.Or(p.Engine, m.GetEngine()), append(p.Hosts, h), own
+		p.Engine = cmp.Or(p.Engine, m.GetEngine())
+		p.Hosts = append(p.Hosts, h)
+		vips = own
 	}
 	p.VIP = cmp.Or(vips...)
 	return p, nil

@@ -59,7 +59,8 @@ and 5 if one of them could not check it.`,
 					"witnessctl pair reload " + args[0]}
 		}
 		if dryRun {
-			q.Pair, q.ExpectedRevision = args[0], uint64(e.revision)
+			q.Pair = args[0]
+			q.ExpectedRevision = uint64(e.revision)
 			return r.dryRunConfigure(ctx, toExplainRequest(q))
 		}
 		return r.configurePair(ctx, args[0], q, e, noWait)
@@ -130,7 +131,9 @@ const configurePollInterval = 300 * time.Millisecond
 func (r *runner) configurePair(
 	ctx context.Context, name string, q *witnessv1.ConfigureRequest, e expectedState, noWait bool,
 ) error {
-	q.Pair, q.By, q.ExpectedRevision = name, r.globals.by, uint64(e.revision)
+	q.Pair = name
+	q.By = r.globals.by
+	q.ExpectedRevision = uint64(e.revision)
 	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.Configure, q, e.retryReasons()...)
 	if err != nil {
 		return err

@@ -89,7 +89,8 @@ func (r *runner) createPair(ctx context.Context, q *witnessv1.CreatePairRequest,
 	r.warnIfDrained(a.GetPair(), a.GetPair().GetPrimary())
 	a.Pair = r.awaitFirstReports(ctx, a.GetPair())
 	text := func(v view.View) string {
-		name, now := a.GetPair().GetName(), a.GetPair().GetPrimary()
+		name := a.GetPair().GetName()
+		now := a.GetPair().GetPrimary()
 		word := "created"
 		if !a.GetCreated() {
 			word = "already exists, unchanged"

@@ -84,7 +84,8 @@ func (r *runner) runDrill(ctx context.Context, name string, d *drillOptions) err
 	plan, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainDrill, q)
 	commands := view.View.Drills
 	if unspecified && plan.GetPair().GetPolicy().GetStrict() {
-		q.Degree, commands = witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER, view.View.SwitchoverDrill
+		q.Degree = witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER
+		commands = view.View.SwitchoverDrill
 		plan, err = callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainDrill, q)
 	}
 	if err != nil {
@@ -114,7 +115,9 @@ func (r *runner) runDrill(ctx context.Context, name string, d *drillOptions) err
 	if err != nil {
 		return err
 	}
-	d.request.Pair, d.request.Degree, d.request.By = p.GetId(), q.GetDegree(), r.globals.by
+	d.request.Pair = p.GetId()
+	d.request.Degree = q.GetDegree()
+	d.request.By = r.globals.by
 	d.request.ExpectedEpoch = p.GetEpoch()
 	started, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.StartDrill, &d.request, "STALE_REVISION")
 	if err != nil {

@@ -54,17 +54,21 @@ func (r *runner) pairFailover() *cobra.Command {
 		case dry:
 			return r.dryRunPromotion(ctx, args[0], q.GetTarget())
 		case !force:
-			return cmdline.UsageErrorf("a forced failover needs --force; if both hosts are up, use: witnessctl pair switchover %s",
+			return cmdline.UsageErrorf(
+				"a forced failover needs --force; if both hosts are up, use: witnessctl pair switchover %s",
 				args[0])
 		case q.GetExpectedEpoch() == 0:
-			return cmdline.UsageErrorf("a forced failover needs --epoch with the current epoch: see witnessctl pair show %s", args[0])
+			return cmdline.UsageErrorf("a forced failover needs --epoch with the current epoch: see witnessctl pair show %s",
+				args[0])
 		}
 		a, err := r.getPair(ctx, args[0], false)
 		if err != nil {
 			return err
 		}
 		p := a.GetPair()
-		q.Pair, q.By, q.ExpectedRevision = p.GetId(), r.globals.by, uint64(e.revision)
+		q.Pair = p.GetId()
+		q.By = r.globals.by
+		q.ExpectedRevision = uint64(e.revision)
 		if q.GetTarget() == p.GetPrimary() && q.GetExpectedEpoch() == p.GetEpoch() {
 			return r.acceptOlderPrimary(ctx, p, q, &e, noWait)
 		}

@@ -23,7 +23,9 @@ only pairs that have all of them. Only an admin whose own certificate has no lab
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
-		q.Pair, q.Labels, q.By = args[0], args[1:], r.globals.by
+		q.Pair = args[0]
+		q.Labels = args[1:]
+		q.By = r.globals.by
 		if err := checkLabels(q.GetLabels()); err != nil {
 			return err
 		}

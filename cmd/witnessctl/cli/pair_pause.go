@@ -26,11 +26,14 @@ or failback starts in the pair.`,
 		if q.GetReason() == "" {
 			return cmdline.UsageErrorf("a pause needs --reason, for the next person on call")
 		}
-		q.Pair, q.By, q.Mode = args[0], r.globals.by, witnessv1.Mode_MODE_MANUAL
+		q.Pair = args[0]
+		q.By = r.globals.by
+		q.Mode = witnessv1.Mode_MODE_MANUAL
 		if observe {
 			q.Mode = witnessv1.Mode_MODE_OBSERVE
 		}
-		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), e.epoch
+		q.ExpectedRevision = uint64(e.revision)
+		q.ExpectedEpoch = e.epoch
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.Pause, q, e.retryReasons()...)
 		if err != nil {
 			return err

@@ -46,7 +46,9 @@ The clone goes on if this command is interrupted. To abort it, run witnessctl pa
 		if err != nil {
 			return err
 		}
-		q.Pair, q.Host, q.By = p.GetId(), args[len(args)-1], r.globals.by
+		q.Pair = p.GetId()
+		q.Host = args[len(args)-1]
+		q.By = r.globals.by
 		b := startedProcedure{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE, target: q.GetHost()}
 		b, err = r.startAtRevision(ctx, b, q.GetReason(), &e, func(revision uint64) (string, proto.Message, error) {
 			q.ExpectedRevision = revision

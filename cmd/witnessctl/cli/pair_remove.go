@@ -65,7 +65,9 @@ func (r *runner) removePair(
 		return startedProcedure{}, err
 	}
 	p := a.GetPair()
-	q.Pair, q.By, q.ExpectedEpoch = p.GetId(), r.globals.by, cmp.Or(e.epoch, p.GetEpoch())
+	q.Pair = p.GetId()
+	q.By = r.globals.by
+	q.ExpectedEpoch = cmp.Or(e.epoch, p.GetEpoch())
 	return r.withHostOffPrompt(ctx, p.GetPrimary(), &q.HostOff, func() (startedProcedure, error) {
 		b := startedProcedure{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE}
 		return r.startProcedure(ctx, b, q.GetReason(), func() (string, proto.Message, error) {

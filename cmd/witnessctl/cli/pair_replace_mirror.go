@@ -47,11 +47,14 @@ clone. A pair that is strict or has replicas accepts only a replica: use "witnes
 			return err
 		}
 		p := a.GetPair()
-		if q.Member, err = parseMember(host); err != nil {
+		q.Member, err = parseMember(host)
+		if err != nil {
 			return err
 		}
-		q.Pair, q.By = p.GetId(), r.globals.by
-		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
+		q.Pair = p.GetId()
+		q.By = r.globals.by
+		q.ExpectedRevision = uint64(e.revision)
+		q.ExpectedEpoch = cmp.Or(e.epoch, p.GetEpoch())
 		if view.FindReplica(p, q.GetMember().GetHost()) != nil {
 			return r.exchangeMirror(ctx, p, q, &e, noWait)
 		}
@@ -68,7 +71,7 @@ clone. A pair that is strict or has replicas accepts only a replica: use "witnes
 		}
 		// Until the primary has reported in the new epoch, the pair would be shown as down.
 		b.Pair = r.pollPair(ctx, b.GetPair(), arrivalTimeout, func(now *witnessv1.Pair) bool {
-			return view.Arriving(now) || view.Serves(p) && !view.Serves(now)
+			return view.Arriving(now) || (view.Serves(p) && !view.Serves(now))
 		})
 		if err := r.printChangedPair(b); err != nil || sameMember(p, q.GetMember()) {
 			return err

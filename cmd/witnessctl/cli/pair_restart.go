@@ -53,13 +53,16 @@ func (r *runner) pairRestart() *cobra.Command {
 			if err := e.checkPair(p); err != nil {
 				return err
 			}
-			o.order.Pairs, o.reason = []string{p.GetId()}, q.GetReason()
+			o.order.Pairs = []string{p.GetId()}
+			o.reason = q.GetReason()
 			o.order.AcceptDiscard = q.GetAcceptDiscard()
 			r.warnOfDrainedTarget(p, p.GetMirror())
 			return r.scheduleCampaign(ctx, o)
 		}
-		q.Pair, q.By = p.GetId(), r.globals.by
-		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
+		q.Pair = p.GetId()
+		q.By = r.globals.by
+		q.ExpectedRevision = uint64(e.revision)
+		q.ExpectedEpoch = cmp.Or(e.epoch, p.GetEpoch())
 		rolling := !q.GetInterrupt() && q.GetReplica() == ""
 		if rolling {
 			if err := r.printInfo("%s", r.newView().BeforeRestart(p)); err != nil {
@@ -71,7 +74,9 @@ func (r *runner) pairRestart() *cobra.Command {
 				if err := r.restartReplicas(ctx, q, &e); err != nil {
 					return startedProcedure{}, err
 				}
-				e.revision, q.ExpectedRevision = 0, 0 // it was checked, and each restart has raised it
+				// It was checked, and each restart has raised it.
+				e.revision = 0
+				q.ExpectedRevision = 0
 			}
 			return r.startRestart(ctx, p, q, &e)
 		})
@@ -121,7 +126,8 @@ func (r *runner) restartReplicas(ctx context.Context, q *witnessv1.RestartReques
 	}
 	for _, c := range p.GetReplicas() {
 		one := proto.CloneOf(q)
-		one.Replica, one.ExpectedRevision = view.ReplicaHost(c), 0
+		one.Replica = view.ReplicaHost(c)
+		one.ExpectedRevision = 0
 		failure, err := r.restartReplica(ctx, p, one)
 		if err != nil {
 			return err

@@ -18,8 +18,10 @@ up, which takes a moment: see pair watch.`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
-		q.Pair, q.By = args[0], r.globals.by
-		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), e.epoch
+		q.Pair = args[0]
+		q.By = r.globals.by
+		q.ExpectedRevision = uint64(e.revision)
+		q.ExpectedEpoch = e.epoch
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.Resume, q, e.retryReasons()...)
 		if err != nil {
 			return err

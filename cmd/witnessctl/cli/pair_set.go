@@ -86,7 +86,8 @@ func (r *runner) pairSet() *cobra.Command {
 		if q.GetPolicy() == nil {
 			return cmdline.UsageErrorf("nothing to set: give --profile, a duration, a target, --strict, or --drill-window")
 		}
-		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), e.epoch
+		q.ExpectedRevision = uint64(e.revision)
+		q.ExpectedEpoch = e.epoch
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.SetPolicy, q, e.retryReasons()...)
 		if err != nil {
 			return err

@@ -65,8 +65,10 @@ func (r *runner) pairSwitchover() *cobra.Command {
 		if err := r.printInfo("%s", r.newView().Beforehand(p, q.GetTarget())); err != nil {
 			return err
 		}
-		q.Pair, q.By = p.GetId(), r.globals.by
-		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
+		q.Pair = p.GetId()
+		q.By = r.globals.by
+		q.ExpectedRevision = uint64(e.revision)
+		q.ExpectedEpoch = cmp.Or(e.epoch, p.GetEpoch())
 		b := startedProcedure{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER}
 		b, err = r.withWarningPrompt(ctx, p.GetMirror(), &q.AcceptWarnings, func() (startedProcedure, error) {
 			return r.startProcedure(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
@@ -95,7 +97,8 @@ func (r *runner) pairSwitchover() *cobra.Command {
 func (r *runner) switchByCampaign(
 	ctx context.Context, p *witnessv1.Pair, q *witnessv1.SwitchoverRequest, o *campaignOptions,
 ) error {
-	o.reason, o.order = q.GetReason(), &witnessv1.CampaignOrder{
+	o.reason = q.GetReason()
+	o.order = &witnessv1.CampaignOrder{
 		Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_SWITCH, Pairs: []string{p.GetId()},
 		To: "host=" + cmp.Or(q.GetTarget(), p.GetMirror()), AtOnce: 1, AcceptDiscard: q.GetAcceptDiscard(),
 	}

@@ -56,7 +56,9 @@ func (r *runner) pairUpgrade() *cobra.Command {
 			b, err = r.decideUpgrade(ctx, b, &witnessv1.DecideUpgradeRequest{Rollback: rollback, Reason: q.GetReason()}, &e)
 		} else {
 			b, err = r.startAtRevision(ctx, b, q.GetReason(), &e, func(revision uint64) (string, proto.Message, error) {
-				q.Pair, q.By, q.ExpectedRevision = b.pair.GetId(), r.globals.by, revision
+				q.Pair = b.pair.GetId()
+				q.By = r.globals.by
+				q.ExpectedRevision = revision
 				a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.Upgrade, q)
 				return a.GetProcedure(), a, err
 			})
@@ -67,7 +69,7 @@ func (r *runner) pairUpgrade() *cobra.Command {
 		switch {
 		case err != nil:
 			return err
-		case noWait || !q.GetHold() && !rollback:
+		case noWait || (!q.GetHold() && !rollback):
 			return r.finishProcedure(ctx, b, noWait)
 		}
 		return r.limitWait(ctx, "the upgrade", "witnessctl procedure wait "+b.id,
@@ -113,7 +115,10 @@ func (r *runner) decideUpgrade(
 			Detail: "no upgrade of pair " + b.pair.GetName() + " is in progress"}
 	}
 	b.id = b.pair.GetProcedure().GetId()
-	q.Pair, q.Procedure, q.By, q.ExpectedRevision = b.pair.GetId(), b.id, r.globals.by, uint64(e.revision)
+	q.Pair = b.pair.GetId()
+	q.Procedure = b.id
+	q.By = r.globals.by
+	q.ExpectedRevision = uint64(e.revision)
 	_, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.DecideUpgrade, q, e.retryReasons()...)
 	return b, err
 }

@@ -166,7 +166,7 @@ func (w *pairWaiter) describeState() string {
 func (w *pairWaiter) findObstacle() string {
 	switch {
 	case w.last.GetAsOf().GetStale():
-	case w.replica != "" && (!hasHost(w.last, w.replica) || w.replica == w.last.GetPrimary() && !w.mayBePrimary):
+	case w.replica != "" && (!hasHost(w.last, w.replica) || (w.replica == w.last.GetPrimary() && !w.mayBePrimary)):
 		return w.replica + " is not a replica of " + w.last.GetName()
 	case w.siteArmed && w.last.GetPolicy().GetSiteFailover().AsDuration() == 0:
 		return "site failover is off"
@@ -179,7 +179,8 @@ func (w *pairWaiter) findObstacle() string {
 // handleUpdate reports whether the wait is over, and otherwise prints progress.
 func (w *pairWaiter) handleUpdate(ctx context.Context, m *witnessv1.WatchPairsResponse) (done bool, err error) {
 	view.SetAsOf(m.GetPairs(), m.GetAsOf())
-	if w.lastResponse = clock.Now(); w.firstResponse.IsZero() {
+	w.lastResponse = clock.Now()
+	if w.firstResponse.IsZero() {
 		w.firstResponse = w.lastResponse
 	}
 	if len(m.GetRemoved()) > 0 {
@@ -204,7 +205,8 @@ func (w *pairWaiter) handleUpdate(ctx context.Context, m *witnessv1.WatchPairsRe
 func (w *pairWaiter) printProgress() {
 	now := clock.Now()
 	if state := view.ChangeKey(w.last); state != w.state {
-		w.state, w.stateChanged = state, now
+		w.state = state
+		w.stateChanged = now
 	}
 	lasts := now.Sub(w.stateChanged) >= lastingStateDelay
 	switch {
@@ -212,7 +214,8 @@ func (w *pairWaiter) printProgress() {
 		w.printed = now
 		w.run.progress.PrintNote(w.last.GetName() + ": waiting until " + w.wantedState())
 	case w.state != w.shown && (lasts || now.Sub(w.printed) >= maxSilentInterval):
-		w.shown, w.printed = w.state, now
+		w.shown = w.state
+		w.printed = now
 		w.run.progress.PrintNote(w.describeState())
 	}
 }
@@ -233,22 +236,24 @@ func (w *pairWaiter) confirmState(ctx context.Context) bool {
 		if err != nil {
 			return false // the watch continues and reports the error
 		}
-		w.last, w.lastResponse, w.polled = a.GetPair(), asked, true
+		w.last = a.GetPair()
+		w.lastResponse = asked
+		w.polled = true
 	}
 	return false
 }
 
 func (w *pairWaiter) hasWantedState() bool {
 	return (!w.armed || view.Settled(w.last)) && (!w.serving || view.Serves(w.last)) &&
-		(!w.siteArmed || w.last.GetSiteFailoverReady() && view.Serves(w.last)) &&
+		(!w.siteArmed || (w.last.GetSiteFailoverReady() && view.Serves(w.last))) &&
 		(w.replica == "" || view.CaughtUp(w.last, w.replica) ||
-			w.mayBePrimary && w.replica == w.last.GetPrimary() && view.Serves(w.last))
+			(w.mayBePrimary && w.replica == w.last.GetPrimary() && view.Serves(w.last)))
 }
 
 // predatesWait reports whether a report that the wanted state rests on is older than the wait.
 func (w *pairWaiter) predatesWait(h *witnessv1.HostState) bool {
 	host := h.GetHost()
-	needed := host == w.last.GetPrimary() || host == w.replica || w.armed && host == w.last.GetMirror() ||
-		w.siteArmed && host == w.last.GetSiteStandby()
+	needed := host == w.last.GetPrimary() || host == w.replica || (w.armed && host == w.last.GetMirror()) ||
+		(w.siteArmed && host == w.last.GetSiteStandby())
 	return needed && h.GetAge().AsDuration() > w.lastResponse.Sub(w.firstResponse)
 }

@@ -109,7 +109,8 @@ func (w *pairWatcher) warnIfStale() {
 func (w *pairWatcher) handleUpdate(m *witnessv1.WatchPairsResponse) (done bool, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.lastUpdate, w.warned = clock.Now(), false
+	w.lastUpdate = clock.Now()
+	w.warned = false
 	if w.run.settings.Output != outputTable {
 		return false, w.run.printStreamItem(m, nil)
 	}

@@ -104,7 +104,8 @@ type safeguardFlags struct {
 }
 
 func (s *safeguardFlags) defineFlags(flags *pflag.FlagSet) {
-	s.flags, s.spareAfter.off = flags, -time.Nanosecond
+	s.flags = flags
+	s.spareAfter.off = -time.Nanosecond
 	flags.BoolVar(&s.strict, "strict", false, "never commit without a synchronous standby; --strict=false undoes it")
 	flags.Var(&s.spareAfter, "spare-after", "`duration` after which a spare replaces a lost mirror, or off (5m for a "+
 		"new pair)")
@@ -119,7 +120,8 @@ func (s *safeguardFlags) defineFlags(flags *pflag.FlagSet) {
 		if text == "" {
 			return errors.New("name the sites, or use auto to accept the present ones")
 		}
-		if s.sites = &text; text == "auto" {
+		s.sites = &text
+		if text == "auto" {
 			s.sites = new("")
 		}
 		return nil
@@ -144,8 +146,11 @@ func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
 		return p
 	}
 	p = cmp.Or(p, &witnessv1.Policy{})
-	p.SpareAfter, p.SiteFailover = s.spareAfter.value, s.siteFailover.value
-	p.PreferredPrimary, p.FailbackWindow, p.Sites = s.prefer, s.failback, s.sites
+	p.SpareAfter = s.spareAfter.value
+	p.SiteFailover = s.siteFailover.value
+	p.PreferredPrimary = s.prefer
+	p.FailbackWindow = s.failback
+	p.Sites = s.sites
 	p.DisposableTables = s.disposableTables
 	if s.flags.Changed("strict") {
 		p.Strict = &s.strict
@@ -157,7 +162,7 @@ func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
 func checkSafeguardsSet(want, got *witnessv1.Policy) error {
 	lag := want.GetMirrorLagTimeout().AsDuration()
 	ignoredLag := lag != 0 && lag != timing.DefaultMirrorLagTimeout && got.GetMirrorLagTimeout() == nil
-	if ignoredLag || want.GetLeaveSick() && !got.GetLeaveSick() {
+	if ignoredLag || (want.GetLeaveSick() && !got.GetLeaveSick()) {
 		return errors.New("the witness is too old for --leave-sick and --mirror-lag-timeout, and has ignored them: " +
 			"upgrade all nodes, and set them with witnessctl pair set")
 	}
@@ -168,8 +173,9 @@ func checkSafeguardsSet(want, got *witnessv1.Policy) error {
 	if want.GetSites() != "" && got.GetSites() == "" {
 		return errors.New("the witness is too old for --sites, and has ignored it: upgrade all nodes, and repeat the command")
 	}
-	if want.GetStrict() && !got.GetStrict() || want.GetSiteFailover().AsDuration() > 0 && got.GetSiteFailover() == nil ||
-		want.GetPreferredPrimary()+want.GetFailbackWindow() != "" && got.GetPreferredPrimary() == "" {
+	if (want.GetStrict() && !got.GetStrict()) ||
+		(want.GetSiteFailover().AsDuration() > 0 && got.GetSiteFailover() == nil) ||
+		(want.GetPreferredPrimary()+want.GetFailbackWindow() != "" && got.GetPreferredPrimary() == "") {
 		return errors.New("the witness is too old for --strict, --prefer and --site-failover, and has ignored them: " +
 			"upgrade all nodes, and repeat the command")
 	}
@@ -193,6 +199,7 @@ func (v *durationOrOff) Set(text string) error {
 	case err != nil || d <= 0:
 		return errors.New("use a positive duration such as 30s, or off")
 	}
-	v.text, v.value = text, durationpb.New(d)
+	v.text = text
+	v.value = durationpb.New(d)
 	return nil
 }

@@ -103,7 +103,8 @@ func (w *procedureWatcher) handleUpdate(m *witnessv1.WatchProcedureResponse) (do
 	if w.shown && w.step == view.StepName(s) {
 		return false, nil
 	}
-	w.shown, w.step = true, view.StepName(s)
+	w.shown = true
+	w.step = view.StepName(s)
 	return w.until != 0 && s.GetProcedure().GetStep() == w.until, w.run.printInfo("%s  %s\n", elapsed, line)
 }
 

@@ -70,12 +70,15 @@ stale data. The data is kept, and the host can be added again.`,
 		if q.GetHost() == "" {
 			return cmdline.UsageErrorf("name the replica: --host HOST")
 		}
-		q.Pair, q.By, q.ExpectedRevision = args[0], r.globals.by, uint64(e.revision)
+		q.Pair = args[0]
+		q.By = r.globals.by
+		q.ExpectedRevision = uint64(e.revision)
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.RemoveReplica, q, e.retryReasons()...)
 		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && refusal.OutcomeUnknown {
 			// The refusal may mean that the earlier attempt was accepted. The record shows whether it was.
 			if now, readErr := r.getPair(ctx, args[0], false); readErr == nil && !hasHost(now.GetPair(), q.GetHost()) {
-				a, err = &witnessv1.RemoveReplicaResponse{Pair: now.GetPair()}, nil
+				a = &witnessv1.RemoveReplicaResponse{Pair: now.GetPair()}
+				err = nil
 			}
 		}
 		if err != nil {

@@ -76,7 +76,8 @@ func (r *runner) addReplica(ctx context.Context, name string, o *replicaOptions)
 	if err != nil {
 		return err
 	}
-	p, host := before.GetPair(), member.GetHost()
+	p := before.GetPair()
+	host := member.GetHost()
 	replica := o.toReplica(member, view.FindReplica(p, host).GetReplica())
 	if replica.GetSpare() && replica.GetDelay().AsDuration() > 0 {
 		return &cmdline.UsageError{Text: "a delayed replica cannot be a spare", Remedy: "use --spare=false or --delay 0"}

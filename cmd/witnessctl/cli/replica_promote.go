@@ -40,7 +40,8 @@ func (r *runner) promoteReplica(
 	if err != nil {
 		return startedProcedure{}, err
 	}
-	p, v := plan.GetPair(), r.newView()
+	p := plan.GetPair()
+	v := r.newView()
 	if err := r.printInfo("%s%s", v.Promotion(plan, q.GetTarget()), v.Beforehand(p, q.GetTarget())); err != nil {
 		return startedProcedure{}, err
 	}

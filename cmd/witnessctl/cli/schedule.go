@@ -8,8 +8,8 @@ import (
 
 // This file reads the start time of a scheduled operation from the command line.
 
-// parseStartTime reads a delay ("+2h"), the next occurrence of a time of day ("02:00"), or a date and time with an optional
-// offset ("2027-01-09 02:00", "2027-01-09T02:00:00Z"). The default time zone is that of now.
+// parseStartTime reads a delay ("+2h"), the next occurrence of a time of day ("02:00"), or a date and time with an
+// optional offset ("2027-01-09 02:00", "2027-01-09T02:00:00Z"). The default time zone is that of now.
 func parseStartTime(text string, now time.Time) (time.Time, error) {
 	if delay, err := time.ParseDuration(text); err == nil && strings.HasPrefix(text, "+") {
 		return now.Add(delay), nil

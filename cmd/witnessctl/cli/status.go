@@ -115,7 +115,8 @@ func statusError(a *witnessv1.GetStatusResponse, stale bool) error {
 		try.Detail = "cannot reach the API of the leader " + a.GetLeader()
 		try.Remedy = "retry in a few seconds; if this persists, check the firewall of " + a.GetLeader()
 	default:
-		try.Detail, try.Remedy = "is the leader, but no majority has confirmed it", "try again in a few seconds"
+		try.Detail = "is the leader, but no majority has confirmed it"
+		try.Remedy = "try again in a few seconds"
 	}
 	return &client.UnavailableError{NoLeader: true, Attempts: []client.Attempt{try}}
 }
@@ -152,7 +153,9 @@ func (r *runner) findLeaderStatus(
 			return a, true
 		}
 		if err == nil && view.Outside(mine) && !view.Outside(a) {
-			mine, alone = a, true // a member's view is more useful, even without a leader
+			// a member's view is more useful, even without a leader.
+			mine = a
+			alone = true
 		}
 	}
 	return mine, alone

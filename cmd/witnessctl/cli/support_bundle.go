@@ -119,7 +119,8 @@ func (r *runner) witnessSources() []bundle.Source {
 // commandSource collects the output of a witnessctl command. Without a leader it repeats the command with --stale.
 func (r *runner) commandSource(name, line string) bundle.Source {
 	settings := *r.settings
-	settings.Output, settings.Timeout = outputTable, min(settings.Timeout, bundleRequestTimeout)
+	settings.Output = outputTable
+	settings.Timeout = min(settings.Timeout, bundleRequestTimeout)
 	if filepath.Ext(name) == ".json" {
 		settings.Output = outputJSON
 	}
@@ -148,7 +149,10 @@ func (r *runner) commandSource(name, line string) bundle.Source {
 // captureCommand runs a command line in a runner of its own, with its output in w.
 func (r *runner) captureCommand(ctx context.Context, w io.Writer, s Settings, line string) (*cobra.Command, error) {
 	sub := &runner{environment: r.environment, settings: &s, filterResponse: r.filterResponse}
-	sub.out, sub.err, sub.outTerminal, sub.errTerminal = w, io.Discard, false, false
+	sub.out = w
+	sub.err = io.Discard
+	sub.outTerminal = false
+	sub.errTerminal = false
 	sub.getenv = func(name string) string {
 		if name == "COLUMNS" {
 			return "0" // narrow tables would lose columns

@@ -52,13 +52,15 @@ sets up the quorum device. The host stays in the cluster if the token expires or
 		if cmd.Flags().Changed("cluster") && cluster == "" {
 			return cmdline.UsageErrorf("--cluster needs a name")
 		}
-		q.Valid, q.By = durationpb.New(valid), r.globals.by
+		q.Valid = durationpb.New(valid)
+		q.By = r.globals.by
 		a, err := r.createToken(ctx, q)
 		if err != nil {
 			return err
 		}
 		if cluster != "" {
-			if a.Token, err = r.bindToken(ctx, a.GetToken(), cluster, q.GetHost()); err != nil {
+			a.Token, err = r.bindToken(ctx, a.GetToken(), cluster, q.GetHost())
+			if err != nil {
 				revoke := &witnessv1.RevokeTokenRequest{Id: a.GetKept().GetId(), By: r.globals.by}
 				_, _ = callEnroll(ctx, r, witnessv1.EnrollServiceClient.RevokeToken, revoke) // harmless: it was never printed
 				return err

@@ -33,7 +33,8 @@ func parseChainHeads(saved []string) (chainHeads, error) {
 		sequence, hash, _ := strings.Cut(text, ":")
 		n, err := strconv.ParseUint(sequence, 10, 64)
 		raw, bad := hex.DecodeString(hash)
-		if err != nil || bad != nil || n == 0 || len(raw) != len(protocol.ChainHash{}) || protocol.ChainHash(raw) == (protocol.ChainHash{}) {
+		if err != nil || bad != nil || n == 0 || len(raw) != len(protocol.ChainHash{}) ||
+			protocol.ChainHash(raw) == (protocol.ChainHash{}) {
 			return nil, cmdline.UsageErrorf("--head %q is not SEQUENCE:HASH, as events verify prints it", text)
 		}
 		if other, there := all[n]; there && other != protocol.ChainHash(raw) {
@@ -105,8 +106,10 @@ func verifyEvents(r io.Reader, saved chainHeads) (verifyChain, error) {
 
 // checkEvent verifies the next event.
 func (v *verifyChain) checkEvent(e *witnessv1.Event, saved chainHeads) error {
-	n, raw := e.GetSequence(), e.GetHash()
-	before, known := v.Hash, true
+	n := e.GetSequence()
+	raw := e.GetHash()
+	before := v.Hash
+	known := true
 	switch {
 	case n == 0:
 		return fmt.Errorf("the event after event %d has no sequence", v.Last)

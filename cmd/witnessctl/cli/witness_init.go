@@ -54,7 +54,8 @@ it then waits up to 30 s for a leader, and warns if there is none.`
 
 func (r *runner) witnessInit() *cobra.Command {
 	var i install.Installer
-	copies, inspected := false, false
+	copies := false
+	inspected := false
 	cmd := &cobra.Command{
 		Use: "init NODE NODE NODE", Short: "generate the configuration and certificates of a new witness",
 		Long: initHelp,
@@ -85,7 +86,8 @@ func (r *runner) witnessInit() *cobra.Command {
 			return err
 		}
 		if dir := r.configDir(); dir != "" {
-			i.UserConfig, i.UserTLS = filepath.Join(dir, configName), filepath.Join(dir, tlsName)
+			i.UserConfig = filepath.Join(dir, configName)
+			i.UserTLS = filepath.Join(dir, tlsName)
 		}
 		if err := r.checkTargets(ctx, &i, copies, inspected); err != nil {
 			return err

@@ -123,7 +123,8 @@ func parseReport(report string) (machine, error) {
 		if len(fields) != 4 || fields[0] != "file" {
 			continue
 		}
-		name, file := fields[1], installedFile{hash: fields[2]}
+		name := fields[1]
+		file := installedFile{hash: fields[2]}
 		raw, err := base64.StdEncoding.DecodeString(fields[3])
 		if err == nil && filepath.Ext(name) == ".crt" {
 			file.certificates, err = identity.Certificates(raw)

@@ -91,7 +91,8 @@ func (i *Installer) loadOrCreateCA() (*authority.Authority, error) {
 	_, err := os.Stat(i.Dir.Path(certs.CAFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		if i.Join {
-			return nil, &cmdline.UsageError{Text: fmt.Sprintf("--join needs the CA of the running witness, but %s has none", i.Dir),
+			return nil, &cmdline.UsageError{Text: fmt.Sprintf("--join needs the CA of the running witness, but %s has none",
+				i.Dir),
 				Remedy: "name its directory with --dir"}
 		}
 		if i.Witness == "" {
@@ -173,7 +174,8 @@ func (i *Installer) writeNode(a *authority.Authority, n node) error {
 			return err
 		}
 	}
-	folder, own := i.stagingDir(n), i.selectTLSDir(n.name)
+	folder := i.stagingDir(n)
+	own := i.selectTLSDir(n.name)
 	if err := i.moveStagedTLS(n, own); err != nil {
 		return err
 	}

@@ -46,7 +46,9 @@ func (i *Installer) CopyToNodes(ctx context.Context, stderr io.Writer) error {
 // runShell runs a command with the terminal as its input, because ssh and sudo may prompt for passwords.
 func runShell(ctx context.Context, command string, stdout, stderr io.Writer) error {
 	cmd := exec.CommandContext(ctx, "sh", "-c", command)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, stdout, stderr
+	cmd.Stdin = os.Stdin
+	cmd.Stdout = stdout
+	cmd.Stderr = stderr
 	return cmd.Run()
 }
 
@@ -128,7 +130,8 @@ func (i *Installer) installCommand(n node, known bool) string {
 	if i.Sudo {
 		return i.sudoCommand(n, known)
 	}
-	folder, to := i.stagingDir(n), "root@"+bracketIPv6(n.address)+":"
+	folder := i.stagingDir(n)
+	to := "root@" + bracketIPv6(n.address) + ":"
 	give := "scp -rp " + proc.ShellQuote(folder) + " " + to + "/etc/"
 	if known {
 		var parts []string

@@ -58,7 +58,8 @@ func (i *Installer) stagedTLSDir(name string) tlsDir {
 // moveStagedTLS adapts the files of an earlier run to a machine that was reinstalled in the other order. They would
 // otherwise overwrite the agent's identity.
 func (i *Installer) moveStagedTLS(n node, to tlsDir) error {
-	from, dir := i.stagedTLSDir(n.name), i.stagingDir(n)
+	from := i.stagedTLSDir(n.name)
+	dir := i.stagingDir(n)
 	if from == to {
 		return nil
 	}

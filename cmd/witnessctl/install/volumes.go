@@ -54,7 +54,9 @@ func (v Volumes) Provision(now time.Time) (output.InitResult, error) {
 	if err != nil {
 		return output.InitResult{}, err
 	}
-	i.Witness, i.Tokens, i.UserConfig = a.Witness(), true, filepath.Join(v.Dir, adminName, "witnessctl.yaml")
+	i.Witness = a.Witness()
+	i.Tokens = true
+	i.UserConfig = filepath.Join(v.Dir, adminName, "witnessctl.yaml")
 	p := provisioner{i, a, now}
 	for _, n := range i.nodes {
 		if err := p.writeNodeVolume(n, filepath.Join(v.Dir, n.name, "etc")); err != nil {
@@ -106,7 +108,8 @@ func (v Volumes) checkOneWitness(a *authority.Authority) error {
 		paths = append(paths, filepath.Join(name, agentfile.ContainerDir, defaultTLS.ca()))
 	}
 	for _, path := range paths {
-		if trusted, err := readIfExists(v.Dir, path); err != nil || trusted != nil && !bytes.Contains(trusted, a.CertPEM()) {
+		if trusted, err := readIfExists(v.Dir, path); err != nil ||
+			(trusted != nil && !bytes.Contains(trusted, a.CertPEM())) {
 			return errors.Join(err, &cmdline.UsageError{
 				Text:   "nothing was written, because " + path + " has a CA that the first node's volume lacks",
 				Remedy: "mount or restore the volumes of one witness; see \"Lost volumes\" in docs/guides/containers.md"})

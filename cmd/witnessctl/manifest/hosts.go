@@ -31,7 +31,8 @@ func findMember(live *witnessv1.Pair, name string) *witnessv1.Member {
 // checkRoles refuses a file that only a change of roles could satisfy. Failovers and spares permute the roles of a
 // pair's hosts, but never add or drop a host, so any permutation matches.
 func (p *planner) checkRoles() {
-	primary, mirror := p.live.GetPrimary(), p.live.GetMirror()
+	primary := p.live.GetPrimary()
+	mirror := p.live.GetMirror()
 	for _, h := range p.Pair.listHosts() {
 		switch m, isMember := findMember(p.live, h.name), h.name == primary || h.name == mirror; {
 		case m == nil && h.replica == nil:
@@ -73,7 +74,8 @@ func (p *planner) planReplicas() {
 		}
 		if from == nil {
 			p.requireFullAdmin(h.key, "add replicas")
-			if count++; count == 1 {
+			count++
+			if count == 1 {
 				p.notef("with a replica, a primary that reboots accepts writes only after it has reached the witness")
 			} else if count == maxReplicas+1 {
 				p.refusef(h.key, "a pair can have %d replicas; remove one before you add another", maxReplicas)

@@ -79,7 +79,8 @@ type labelValues []string
 
 // UnmarshalYAML accepts both forms.
 func (v *labelValues) UnmarshalYAML(decode func(any) error) error {
-	if *v = make(labelValues, 1); decode(&(*v)[0]) == nil {
+	*v = make(labelValues, 1)
+	if decode(&(*v)[0]) == nil {
 		return nil
 	}
 	return decode((*[]string)(v))
@@ -122,7 +123,8 @@ func (l *Problems) withoutRepeats() Problems {
 // Parse returns the pairs of all files, and every problem that can be found without a witness. Warnings name what is
 // valid but has no effect.
 func Parse(files []File) (pairs []*Pair, warnings []string, problems Problems) {
-	byName, hasList := map[string]*Pair{}, false
+	byName := map[string]*Pair{}
+	hasList := false
 	for _, f := range files {
 		var doc document
 		read, err := configfile.DecodeInventory(f.Name, f.Content, &doc)
@@ -139,12 +141,14 @@ func Parse(files []File) (pairs []*Pair, warnings []string, problems Problems) {
 		warnings = append(warnings, doc.check(source{f.Name, "defaults", lines}, &problems)...)
 		for i := range doc.Pairs {
 			p := &doc.Pairs[i]
-			p.source, p.defaultPolicy = source{f.Name, fmt.Sprintf("pairs[%d]", i), lines}, doc.Defaults.Policy
+			p.source = source{f.Name, fmt.Sprintf("pairs[%d]", i), lines}
+			p.defaultPolicy = doc.Defaults.Policy
 			p.check(&problems)
 			if first := byName[p.Name]; first != nil && p.Name != "" {
 				problems.addf(p.source, "name", "pair %s is already defined at %s", p.Name, first.source.locate("name"))
 			}
-			byName[p.Name], pairs = p, append(pairs, p)
+			byName[p.Name] = p
+			pairs = append(pairs, p)
 		}
 	}
 	if !hasList && len(problems) == 0 { // A failed export leaves an empty file, which must not pass as "no drift".
@@ -214,7 +218,8 @@ func (p *Pair) checkHosts(problems *Problems) {
 		problems.addf(p.source, "hosts", "hosts must name two hosts, as in [db1, db2]; list any others under replicas")
 		return
 	}
-	hosts, seen := p.listHosts(), map[string]bool{}
+	hosts := p.listHosts()
+	seen := map[string]bool{}
 	for _, h := range hosts {
 		problems.addError(p.source, h.key, protocol.CheckName("the host's name", h.name))
 		if h.hasInstance {

@@ -60,7 +60,8 @@ type Plan struct {
 func PlanAll(wanted []*Pair, live map[string]*witnessv1.Pair, o Options) (plans []Plan, problems Problems) {
 	for _, want := range wanted {
 		plan, found := PlanPair(want, live[want.Name], o)
-		plans, problems = append(plans, plan), append(problems, found...)
+		plans = append(plans, plan)
+		problems = append(problems, found...)
 	}
 	return plans, append(problems, findSharedInstances(wanted, live)...)
 }
@@ -146,13 +147,15 @@ func (p *planner) requireFullAdmin(key, action string) {
 }
 
 func (p *planner) planCreation() {
-	hosts, primary := p.Pair.listHosts(), p.Pair.InitialPrimary
+	hosts := p.Pair.listHosts()
+	primary := p.Pair.InitialPrimary
 	if primary == "" { // The order of hosts is no evidence: a failover may have happened since it was written.
 		p.refusef("name", "it does not exist; to create it, add initial_primary with the host that has the data now")
 	}
 	full := p.Pair.overridePolicy(defaultPolicy())
 	initial := policy{Timeouts: full.Timeouts, drills: full.drills} // The witness accepts the rest only later.
-	if initial.SiteLimit = 0; initial == full {                     // Otherwise planPolicy checks it.
+	initial.SiteLimit = 0
+	if initial == full { // Otherwise planPolicy checks it.
 		p.checkPolicy(initial, full)
 	}
 	members := []*witnessv1.Member{hosts[0].toMember(), hosts[1].toMember()}
@@ -167,7 +170,8 @@ func (p *planner) planCreation() {
 }
 
 func (p *planner) planLabels() {
-	from, to := slices.Compact(slices.Sorted(slices.Values(p.live.GetLabels()))), p.Pair.listLabels()
+	from := slices.Compact(slices.Sorted(slices.Values(p.live.GetLabels())))
+	to := p.Pair.listLabels()
 	if p.Pair.Labels == nil || slices.Equal(from, to) {
 		return
 	}

@@ -138,7 +138,7 @@ func (p *planner) planPolicy() {
 	case step.WaitsFor != "":
 	case to.strict && !from.strict && !view.CaughtUp(p.live, p.live.GetMirror()):
 		step.WaitsFor = "the mirror to replicate, because strict would stop all commits until then"
-	case (to.sites != from.sites && to.sites != "" || to.SiteLimit > 0 && from.SiteLimit == 0) && !p.knowsSites():
+	case ((to.sites != from.sites && to.sites != "") || (to.SiteLimit > 0 && from.SiteLimit == 0)) && !p.knowsSites():
 		step.WaitsFor = "all hosts to report their sites"
 	}
 	if to.failback != "" && to.prefer != p.live.GetPrimary() {
@@ -163,7 +163,7 @@ func (p *planner) checkPolicy(from, to policy) {
 	for _, text := range to.Validate() {
 		p.refusef("policy", "%s", text)
 	}
-	stays := p.Pair.hasHost(to.prefer) || p.Pair.Replicas == nil && findMember(p.live, to.prefer) != nil
+	stays := p.Pair.hasHost(to.prefer) || (p.Pair.Replicas == nil && findMember(p.live, to.prefer) != nil)
 	if to.prefer != from.prefer && to.prefer != "" && !stays {
 		p.refusef("policy.prefer", "%s is not one of its hosts", to.prefer)
 	}

@@ -79,7 +79,8 @@ func checkPolicyKeys(section policySection, at source, problems *Problems) {
 
 func durationKey(name string, d *time.Duration) policyKey {
 	return policyKey{name, func() string { return formatDuration(*d) }, func(text string) (err error) {
-		if *d, err = configfile.ParseValue[time.Duration](text); err == nil && *d <= 0 {
+		*d, err = configfile.ParseValue[time.Duration](text)
+		if err == nil && *d <= 0 {
 			return errors.New("must be a positive duration")
 		}
 		return err
@@ -118,8 +119,12 @@ func formatDuration(d time.Duration) string {
 
 func (p *policy) withProfile(t timing.Profile) policy {
 	q := *p
-	q.Heartbeat, q.Lease, q.Guard, q.MirrorTimeout = t.Heartbeat, t.Lease, t.Guard, t.MirrorTimeout
-	q.ReleaseTimeout, q.PromoteTimeout = timing.DefaultReleaseTimeout, timing.DefaultPromoteTimeout
+	q.Heartbeat = t.Heartbeat
+	q.Lease = t.Lease
+	q.Guard = t.Guard
+	q.MirrorTimeout = t.MirrorTimeout
+	q.ReleaseTimeout = timing.DefaultReleaseTimeout
+	q.PromoteTimeout = timing.DefaultPromoteTimeout
 	return q
 }
 
@@ -145,7 +150,8 @@ func (p *policy) setProfile(name string) error {
 func (p *policy) setSites(text string) error {
 	names := strings.Split(text, ",")
 	for i := range names {
-		if names[i] = strings.TrimSpace(names[i]); i > 1 || protocol.CheckName("site", names[i]) != nil {
+		names[i] = strings.TrimSpace(names[i])
+		if i > 1 || protocol.CheckName("site", names[i]) != nil {
 			return errors.New("must be the primary's site and the mirror's, as in north,south")
 		}
 	}
@@ -154,7 +160,8 @@ func (p *policy) setSites(text string) error {
 }
 
 func (p *policy) setPrefer(name string) error {
-	if p.prefer = name; protocol.CheckName("host", name) != nil {
+	p.prefer = name
+	if protocol.CheckName("host", name) != nil {
 		return errors.New("must be a host's name")
 	}
 	return nil

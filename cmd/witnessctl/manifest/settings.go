@@ -94,7 +94,8 @@ func (p *planner) planShared() {
 		p.refusef("settings", "its hosts are still applying an earlier change; try again")
 	}
 	q := &witnessv1.ConfigureRequest{Pair: p.live.GetId(), ExpectedRevision: p.live.GetRevision(), By: p.By}
-	settings, rules := p.diffSettings(q), p.diffRules(q)
+	settings := p.diffSettings(q)
+	rules := p.diffRules(q)
 	switch {
 	case len(settings) > 0:
 		p.addStep("settings", q, append(settings, rules...)...)
@@ -139,7 +140,8 @@ func (p *planner) diffSettings(q *witnessv1.ConfigureRequest) (changes []Change)
 		if isSecret(name, value) {
 			p.notef("%s looks like a secret; every viewer of the pair can read it, also in the history", name)
 		}
-		changes, q.Set = append(changes, c), append(q.Set, &witnessv1.Setting{Name: name, Value: value})
+		changes = append(changes, c)
+		q.Set = append(q.Set, &witnessv1.Setting{Name: name, Value: value})
 	}
 	for _, name := range slices.Sorted(maps.Keys(present)) {
 		if !p.Pair.ignores(name) {
@@ -171,17 +173,20 @@ func (p *planner) diffRules(q *witnessv1.ConfigureRequest) (changes []Change) {
 			missing = missing[1:]
 			continue
 		}
-		changes, q.Disallow = append(changes, Change{Key: "pg_hba", From: displayValue("", rule)}), append(q.Disallow, rule)
+		changes = append(changes, Change{Key: "pg_hba", From: displayValue("", rule)})
+		q.Disallow = append(q.Disallow, rule)
 	}
 	for _, rule := range missing {
-		changes, q.Allow = append(changes, Change{Key: "pg_hba", To: displayValue("", rule)}), append(q.Allow, rule)
+		changes = append(changes, Change{Key: "pg_hba", To: displayValue("", rule)})
+		q.Allow = append(q.Allow, rule)
 	}
 	return changes
 }
 
 // checkSharedSize checks the result of q, which includes what the file does not manage.
 func (p *planner) checkSharedSize(q *witnessv1.ConfigureRequest) {
-	settings, rules := indexSettings(p.live), p.Pair.Rules
+	settings := indexSettings(p.live)
+	rules := p.Pair.Rules
 	if rules == nil {
 		rules = p.live.GetShared().GetLogins()
 	}

@@ -109,7 +109,8 @@ func supervise(argv []string) (int, error) {
 			return code, nil
 		}
 		if pid == child.Pid {
-			code, exited = status.ExitStatus(), true
+			code = status.ExitStatus()
+			exited = true
 		}
 		if exited {
 			for _, orphan := range listDescendants(os.Getpid()) {

@@ -69,7 +69,8 @@ func (p *playground) execute(ctx context.Context, line string) error {
 	if len(words) == 0 {
 		return err
 	}
-	name, args := words[0], words[1:]
+	name := words[0]
+	args := words[1:]
 	if a, ok := p.findAction(name); ok {
 		if len(args) < a.minArgs || len(args) > a.maxArgs {
 			return fmt.Errorf("usage: %s", strings.TrimSpace(a.name+" "+a.args))
@@ -120,7 +121,11 @@ const interruptTimeout = 2 * time.Second
 // runInForeground runs a script with the user's terminal, directory and environment.
 func (p *playground) runInForeground(ctx context.Context, path string, args []string) error {
 	cmd := p.script(path, args...)
-	cmd.Dir, cmd.Env, cmd.SysProcAttr, cmd.Stdout, cmd.Stderr = "", nil, nil, os.Stdout, os.Stderr
+	cmd.Dir = ""
+	cmd.Env = nil
+	cmd.SysProcAttr = nil
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	if p.Interactive && !p.Tour { // Otherwise the program could consume the following commands.
 		cmd.Stdin = os.Stdin
 	}
@@ -129,7 +134,8 @@ func (p *playground) runInForeground(ctx context.Context, path string, args []st
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptTimeout, started.kill) })()
-	if <-started.exited; started.err != nil {
+	<-started.exited
+	if started.err != nil {
 		return fmt.Errorf("%w: %w", errCommandFailed, started.err)
 	}
 	return nil

@@ -69,7 +69,8 @@ func Run(ctx context.Context, o cli.DemoOptions) (err error) {
 	ctx = proc.CancelOnHangup(ctx)
 	p := &playground{DemoOptions: o, lifetime: ctx, quit: quit, out: &screen{to: os.Stdout, onError: quit}}
 	defer p.handleSignals()()
-	if p.workspace, err = newWorkspace(); err != nil {
+	p.workspace, err = newWorkspace()
+	if err != nil {
 		return fmt.Errorf("create the playground's directory: %w; set TMPDIR to a writable directory", err)
 	}
 	defer func() {
@@ -127,14 +128,17 @@ func (p *playground) machines() []*machine                { return slices.Concat
 func (p *playground) setUp(ctx context.Context) (err error) {
 	p.database = builtin{p.program(databaseProgram)}
 	if p.Engine == "postgres" {
-		if p.database, err = newPostgres(p.workspace); err != nil {
+		p.database, err = newPostgres(p.workspace)
+		if err != nil {
 			return err
 		}
 	}
-	if p.nodes, err = p.newMachines(nodeProgram, "w", 3); err != nil {
+	p.nodes, err = p.newMachines(nodeProgram, "w", 3)
+	if err != nil {
 		return err
 	}
-	if p.hosts, err = p.newMachines(agentProgram, "db", 7); err != nil {
+	p.hosts, err = p.newMachines(agentProgram, "db", 7)
+	if err != nil {
 		return err
 	}
 	p.writers = []*writer{
@@ -159,7 +163,8 @@ func (p *playground) newMachines(program, prefix string, count int) (machines []
 		name := prefix + strconv.Itoa(i+1)
 		m := &machine{name: name, dir: p.path(name), program: program}
 		for _, address := range []*netip.AddrPort{&m.service, &m.peer, &m.http} {
-			if *address, err = p.reserveAddress(); err != nil {
+			*address, err = p.reserveAddress()
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -176,14 +181,16 @@ func (p *playground) boot(m *machine) error {
 	}
 	defer log.Close()
 	cmd := p.command(p.program(m.program), "run", "--config", m.path(configFile))
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	started, err := p.start(p.lifetime, cmd)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", m.name, err)
 	}
 	m.process = started
 	p.background.Go(func() {
-		if <-started.exited; started.killed {
+		<-started.exited
+		if started.killed {
 			return
 		}
 		if p.ready.Load() {
@@ -201,7 +208,9 @@ func (p *playground) createPair(ctx context.Context, w *writer) error {
 	if err := p.database.create(ctx, w.hosts); err != nil {
 		return err
 	}
-	primary, mirror, replicas := w.hosts[0], w.hosts[1], w.hosts[2:]
+	primary := w.hosts[0]
+	mirror := w.hosts[1]
+	replicas := w.hosts[2:]
 	if err := p.runQuietly(ctx, "pair", "create", w.pair, "--host", primary.name, "--host", mirror.name); err != nil {
 		return err
 	}
@@ -239,7 +248,8 @@ func (p *playground) script(path string, args ...string) *exec.Cmd {
 func (p *playground) runQuietly(ctx context.Context, args ...string) error {
 	var out bytes.Buffer
 	cmd := p.script(p.path(ctlProgram), append(args, "--timeout", p.scale(readyTimeout).String())...)
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	if err := p.run(ctx, cmd); err != nil {
 		return fmt.Errorf("witnessctl %s: %w: %s", strings.Join(args, " "), err, lastLines(out.Bytes()))
 	}

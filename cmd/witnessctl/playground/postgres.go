@@ -116,8 +116,11 @@ func (pg *postgres) create(ctx context.Context, hosts []*machine) error {
 // unable to run this program. Instead it holds the cleaner back until it has finished, which takes about a second.
 func (pg *postgres) runTool(ctx context.Context, input, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(pg.binDir, name), args...)
-	cmd.Dir, cmd.Env, cmd.Stdin = "/", []string{"PATH=/usr/bin:/bin"}, strings.NewReader(input)
-	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{pg.inUse}, &syscall.SysProcAttr{Setsid: true}
+	cmd.Dir = "/"
+	cmd.Env = []string{"PATH=/usr/bin:/bin"}
+	cmd.Stdin = strings.NewReader(input)
+	cmd.ExtraFiles = []*os.File{pg.inUse}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	if os.Geteuid() == 0 {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(pg.uid), Gid: uint32(pg.gid)}

@@ -77,7 +77,8 @@ func (w *workspace) startCleaner() error {
 	}
 	defer unused.Close()
 	w.inUse, w.cleaner = inUse, exec.Command(w.program(cleanerProgram), w.dir)
-	w.cleaner.Stdin, w.cleaner.Stderr = unused, os.Stderr
+	w.cleaner.Stdin = unused
+	w.cleaner.Stderr = os.Stderr
 	w.cleaner.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	return w.cleaner.Start()
 }
@@ -117,7 +118,8 @@ func (w *workspace) reserveAddress() (address netip.AddrPort, err error) {
 // command returns a supervised command for start or run, detached from the user's terminal and environment.
 func (w *workspace) command(argv ...string) *exec.Cmd {
 	cmd := exec.Command(w.program(supervisorProgram), argv...)
-	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Setsid: true}
+	cmd.Dir = "/"
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
 	if zone, ok := os.LookupEnv("TZ"); ok {
 		cmd.Env = append(cmd.Env, "TZ="+zone)

@@ -45,7 +45,8 @@ func (s *screen) notify(format string, args ...any) {
 func (s *screen) setPrompting(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.prompting = on; on {
+	s.prompting = on
+	if on {
 		s.writeLocked(prompt)
 	}
 }
@@ -106,7 +107,8 @@ func (p *playground) runScript(ctx context.Context, lines *bufio.Scanner) error 
 			p.out.printf("\n")
 			return cmp.Or(p.showWriters(ctx, nil), firstFailure)
 		}
-		if p.printError(err); err != nil && firstFailure == nil {
+		p.printError(err)
+		if err != nil && firstFailure == nil {
 			firstFailure = fmt.Errorf("line %d (%s): %w", number, line, err)
 		}
 	}
@@ -149,7 +151,8 @@ func readLine(ctx context.Context, lines *bufio.Scanner) (string, error) {
 // splitWords splits a line at spaces. Quotes, backslashes and comments work as in a shell; nothing is expanded.
 func splitWords(line string) (words []string, err error) {
 	var quote rune
-	inWord, escaped := false, false
+	inWord := false
+	escaped := false
 	for _, c := range line {
 		text := string(c)
 		switch {
@@ -158,13 +161,16 @@ func splitWords(line string) (words []string, err error) {
 				text = `\` + text
 			}
 		case c == '\\' && quote != '\'':
-			escaped, text = true, ""
+			escaped = true
+			text = ""
 		case quote != 0:
 			if c == quote {
-				quote, text = 0, ""
+				quote = 0
+				text = ""
 			}
 		case c == '"' || c == '\'':
-			quote, text = c, ""
+			quote = c
+			text = ""
 		case unicode.IsSpace(c):
 			inWord = false
 			continue
@@ -174,7 +180,8 @@ func splitWords(line string) (words []string, err error) {
 			return nil, fmt.Errorf("this prompt is not a shell: quote the %c, or use another shell (see help)", c)
 		}
 		if !inWord {
-			words, inWord = append(words, ""), true
+			words = append(words, "")
+			inWord = true
 		}
 		words[len(words)-1] += text
 	}

@@ -56,7 +56,8 @@ func (p *playground) playTour(ctx context.Context) error {
 	}
 	p.out.printf("\n== Every acknowledged row must be on every host of its pair.\n\n")
 	for _, w := range p.writers {
-		rows, timeout := w.progress().rows, p.scale(resumeTimeout)
+		rows := w.progress().rows
+		timeout := p.scale(resumeTimeout)
 		if err := runAll(w.hosts, func(h *machine) error { return w.awaitRows(ctx, h, rows, timeout) }); err != nil {
 			return err
 		}

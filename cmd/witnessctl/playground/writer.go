@@ -48,10 +48,13 @@ func (s *progress) acknowledge(row int, h *machine, now time.Time) {
 		pause := now.Sub(s.at)
 		s.longest = max(s.longest, pause)
 		if pause >= noticeablePause || h != s.host {
-			s.pauses, s.pause = s.pauses+1, pause
+			s.pauses = s.pauses + 1
+			s.pause = pause
 		}
 	}
-	s.rows, s.host, s.at = append(s.rows, row), h, now
+	s.rows = append(s.rows, row)
+	s.host = h
+	s.at = now
 }
 
 func (w *writer) progress() progress {
@@ -85,7 +88,7 @@ func (w *writer) writeUntilError(ctx context.Context, h *machine, s session) {
 			w.state.acknowledge(row, h, clock.Now())
 			w.mu.Unlock()
 		}
-		if err != nil && !errors.Is(err, errReadOnly) || clock.Sleep(ctx, writeInterval) != nil {
+		if (err != nil && !errors.Is(err, errReadOnly)) || clock.Sleep(ctx, writeInterval) != nil {
 			return
 		}
 	}
@@ -152,11 +155,13 @@ func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seco
 
 // announcePauses tells the user when a pair's writes stop and resume, until ctx ends.
 func (p *playground) announcePauses(ctx context.Context, w *writer) {
-	announced, stalled := w.progress().pauses, false
+	announced := w.progress().pauses
+	stalled := false
 	for clock.Sleep(ctx, pollInterval) == nil {
 		switch s := w.progress(); {
 		case s.pauses > announced:
-			announced, stalled = s.pauses, false
+			announced = s.pauses
+			stalled = false
 			if r := w.verify(ctx, p.scale(verifyTimeout)); ctx.Err() == nil {
 				p.out.notify("%s: writes resumed on %s after a pause of %s; %s",
 					w.pair, s.host.name, formatSeconds(s.pause), r.describeRows())

@@ -97,7 +97,7 @@ func runNode(ctx context.Context, path string, insecure bool, logs *logqueue.Que
 // permissions reports a failure.
 func restrictIfEmpty(dir string) {
 	entries, err := os.ReadDir(dir)
-	if err == nil && (len(entries) == 0 || len(entries) == 1 && entries[0].Name() == "lost+found") {
+	if err == nil && (len(entries) == 0 || (len(entries) == 1 && entries[0].Name() == "lost+found")) {
 		_ = os.Chmod(dir, 0o700) //nolint:gosec // It is a directory.
 	}
 }

@@ -62,7 +62,8 @@ func (w *watchdog) feed() {
 	}
 	err := w.systemd.Send(message)
 	if err == nil {
-		w.started, w.fed = true, clock.Now()
+		w.started = true
+		w.fed = clock.Now()
 	} else if !w.failing {
 		w.log.Error("watchdog not fed", "error", err)
 	}

@@ -119,7 +119,8 @@ func (r release) newZipPacker(w io.Writer) (packer, func() error) {
 
 // writeChecksums writes SHA256SUMS in `sha256sum -c` format.
 func (r release) writeChecksums(ctx context.Context) error {
-	sums, files := artifact{Path: "SHA256SUMS"}, os.DirFS(r.out)
+	sums := artifact{Path: "SHA256SUMS"}
+	files := os.DirFS(r.out)
 	err := fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err

@@ -79,7 +79,8 @@ func build(ctx context.Context, out, only, key string) error {
 	defer os.RemoveAll(work)
 	r := release{version: v, out: out, work: work}
 	if key != "" {
-		if r.key, err = findKey(ctx, key, v.time); err != nil {
+		r.key, err = findKey(ctx, key, v.time)
+		if err != nil {
 			return err
 		}
 	}

@@ -28,7 +28,8 @@ func describeCommand(ctx context.Context, b *strings.Builder, program string, wo
 	name := filepath.Base(program)
 	if len(words) == 0 {
 		first, _, _ := strings.Cut(string(help), ".")
-		fmt.Fprintf(b, ".SH NAME\n%s \\- %s\n.SH DESCRIPTION\n", escapeRoff(name), escapeRoff(strings.TrimPrefix(strings.Join(strings.Fields(first), " "), name+" ")))
+		fmt.Fprintf(b, ".SH NAME\n%s \\- %s\n.SH DESCRIPTION\n", escapeRoff(name),
+			escapeRoff(strings.TrimPrefix(strings.Join(strings.Fields(first), " "), name+" ")))
 	} else {
 		fmt.Fprintf(b, ".SH \"%s\"\n", escapeRoff(name+" "+strings.Join(words, " ")))
 	}

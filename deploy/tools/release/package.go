@@ -101,7 +101,8 @@ func (r release) readDefinition(ctx context.Context, t target, name, format stri
 		return nil, err
 	}
 	// The defaults, the current time and this machine's name, are not reproducible.
-	info.MTime, info.RPM.BuildHost = r.version.time, "localhost"
+	info.MTime = r.version.time
+	info.RPM.BuildHost = "localhost"
 	if r.key != nil { // dnf checks each package's signature, apt only that of the index
 		info.RPM.Signature.SignFn = func(data io.Reader) ([]byte, error) { return r.key.sign(ctx, data, "--detach-sign") }
 	}

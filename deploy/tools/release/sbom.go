@@ -55,7 +55,8 @@ func (r release) writeSBOM(t target, dir string) error {
 		}
 		dependencies = append(dependencies, cyclonedx.Dependency{Ref: program, Dependencies: &needs})
 	}
-	bom.Components, bom.Dependencies = &components, &dependencies
+	bom.Components = &components
+	bom.Dependencies = &dependencies
 	file, err := os.Create(filepath.Join(r.out, r.archiveName(t)+".cdx.json"))
 	if err != nil {
 		return fmt.Errorf("write the SBOM: %w", err)

@@ -35,7 +35,8 @@ func findKey(ctx context.Context, name string, committed time.Time) (*signingKey
 	if err != nil {
 		return nil, err
 	}
-	key, id := &signingKey{name, committed.Unix()}, ""
+	key := &signingKey{name, committed.Unix()}
+	id := ""
 	for line := range strings.Lines(string(list)) {
 		row := strings.Split(line, ":")
 		changed := "0"

@@ -46,7 +46,8 @@ func (v *Voter) HandleMessage(view View, now Instant) {
 			v.Vote = Wait
 		}
 	}
-	v.View, v.LastContact = view, now
+	v.View = view
+	v.LastContact = now
 	v.Tick(now)
 }
 
@@ -61,8 +62,12 @@ func (v *Voter) HandleDisconnect(now Instant) {
 		return
 	}
 	v.setVote(No)
-	v.Connected, v.LastContact, v.Permanent = false, now, false
-	v.View.Ring, v.View.Members, v.View.Quorate = Ring{}, nil, false
+	v.Connected = false
+	v.LastContact = now
+	v.Permanent = false
+	v.View.Ring = Ring{}
+	v.View.Members = nil
+	v.View.Quorate = false
 }
 
 // HandleAnswer takes the answer to the report that was built at the instant sent.
@@ -70,20 +75,25 @@ func (v *Voter) HandleAnswer(a Answer, sent, now Instant) {
 	if sent <= v.Floor {
 		return
 	}
-	v.Floor, v.Revision = sent, a.Revision
+	v.Floor = sent
+	v.Revision = a.Revision
 	leaseEnd := sent.Add(min(a.Timeout, v.View.Timeout).Lease()) // R1, R12
 	switch {
 	case a.Ring != v.View.Ring: // C1
 	case a.Vote == No:
 		if a.Release != v.Release {
-			v.Release, v.Floor = a.Release, now // C3: a Yes may still be on its way
+			// C3: a Yes may still be on its way.
+			v.Release = a.Release
+			v.Floor = now
 		}
-		v.LeaseEnd, v.Permanent = now, false
+		v.LeaseEnd = now
+		v.Permanent = false
 	case a.Vote == Wait && v.Vote != Yes:
 		v.LeaseEnd = leaseEnd
 	case a.Vote == Yes && v.Connected && now < leaseEnd:
 		v.setVote(Yes)
-		v.LeaseEnd, v.Permanent = leaseEnd, a.Permanent
+		v.LeaseEnd = leaseEnd
+		v.Permanent = a.Permanent
 	}
 	v.Tick(now)
 }
@@ -101,7 +111,8 @@ func (v *Voter) Deadline() (Instant, bool) { return v.LeaseEnd, v.Vote != No && 
 
 func (v *Voter) setVote(vote Vote) {
 	if vote != v.Vote {
-		v.Vote, v.Confirmed = vote, false
+		v.Vote = vote
+		v.Confirmed = false
 	}
 }
 

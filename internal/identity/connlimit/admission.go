@@ -158,7 +158,8 @@ func (l *Listener) deliverAccepted(a accepted) bool {
 
 // startHandshake counts a connection before the next is accepted, and authenticates it in the background.
 func (l *Listener) startHandshake(bare net.Conn) {
-	limits, raw := l.o.Limits, newSilenceConn(bare, l.cpus)
+	limits := l.o.Limits
+	raw := newSilenceConn(bare, l.cpus)
 	shaking := &entry{raw: raw, idle: raw.idleTime,
 		quotas: addressQuotas(raw.RemoteAddr(), limits.ShakesOfOne, limits.Shakes)}
 	if l.admitConn(&l.handshakes, shaking, limits.Chance, Handshakes) {

@@ -63,7 +63,8 @@ func (c *connections) remove(e *entry) (present bool) {
 			continue
 		}
 		present = true
-		if c.byQuota[p.name] = slices.Delete(all, i, i+1); len(all) == 1 {
+		c.byQuota[p.name] = slices.Delete(all, i, i+1)
+		if len(all) == 1 {
 			delete(c.byQuota, p.name)
 		}
 	}

@@ -51,7 +51,8 @@ func (c *frameWatcher) Write(b []byte) (int, error) {
 	for rest := b; len(rest) > 0; {
 		if len(c.start) < frameHeader {
 			n := min(frameHeader-len(c.start), len(rest))
-			c.start, rest = append(c.start, rest[:n]...), rest[n:]
+			c.start = append(c.start, rest[:n]...)
+			rest = rest[n:]
 			if len(c.start) < frameHeader {
 				break
 			}
@@ -59,7 +60,8 @@ func (c *frameWatcher) Write(b []byte) (int, error) {
 		}
 		n := min(c.rest, len(rest))
 		c.start = append(c.start, rest[:min(n, frameStart-len(c.start))]...)
-		c.rest, rest = c.rest-n, rest[n:]
+		c.rest = c.rest - n
+		rest = rest[n:]
 		if c.rest == 0 {
 			if why, err := parseRefusal(c.start); err != nil {
 				c.reject(why, err)

@@ -22,7 +22,8 @@ func (t *reporter) reportRejection(raw net.Conn, reason string, why error) {
 	t.onReject(reason)
 	logAt := t.log.Debug
 	if at := clock.Now(); at.Sub(t.lastWarning) >= warnInterval {
-		t.lastWarning, logAt = at, t.log.Warn
+		t.lastWarning = at
+		logAt = t.log.Warn
 	}
 	logAt("connection rejected", "at", raw.LocalAddr().String(), "from", raw.RemoteAddr().String(), "error", why)
 }

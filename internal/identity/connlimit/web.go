@@ -104,5 +104,6 @@ func (v *webConns) wrapHandler(h http.Handler) http.Handler {
 func (v *webConns) setActive(one *webConn, yes bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	one.inRequest, one.since = yes, clock.Now()
+	one.inRequest = yes
+	one.since = clock.Now()
 }

@@ -109,9 +109,12 @@ func (t *DiskTracker) ChooseProbe(idleTimeout time.Duration) Probe {
 
 // Add takes the next reading, about a second after the last.
 func (t *DiskTracker) Add(r DiskReading) {
-	before, elapsed := t.last, r.At-t.last.At
+	before := t.last
+	elapsed := r.At - t.last.At
 	isComparable := t.started && elapsed > 0 && elapsed <= maxDiskInterval && r.follows(before)
-	t.last, t.started, t.isSaturated = r, true, false
+	t.last = r
+	t.started = true
+	t.isSaturated = false
 	if !isComparable {
 		return
 	}
@@ -135,15 +138,20 @@ func (t *DiskTracker) record(s service, elapsed, timeout time.Duration) {
 	switch s {
 	case unobserved:
 		if t.bad > 0 && !t.state.IsSick() && t.idle >= recoveryDelay {
-			t.state, t.bad = DiskUnknown, 0 // The probes fail, so nothing else would end the suspicion.
+			// The probes fail, so nothing else would end the suspicion.
+			t.state = DiskUnknown
+			t.bad = 0
 		}
 		return
 	case slow, stalled:
-		t.bad, t.good = min(t.bad+elapsed, timeout), 0
+		t.bad = min(t.bad+elapsed, timeout)
+		t.good = 0
 	case prompt:
-		t.bad, t.good = max(t.bad-2*elapsed, 0), t.good+elapsed
+		t.bad = max(t.bad-2*elapsed, 0)
+		t.good = t.good + elapsed
 	case saturated: // This is weak evidence of a recovery: a disk with a high latency still copies files quickly.
-		t.bad, t.good = max(t.bad-2*elapsed, 0), t.good+elapsed/4
+		t.bad = max(t.bad-2*elapsed, 0)
+		t.good = t.good + elapsed/4
 	}
 	switch {
 	case t.stalled >= timeout:
@@ -172,7 +180,8 @@ func (w Work) since(before Work) Work {
 }
 
 func (l Limits) classifyService(before, r DiskReading) service {
-	elapsed, done := r.At-before.At, r.since(before.Work)
+	elapsed := r.At - before.At
+	done := r.since(before.Work)
 	// Some drivers lose count of their requests in flight, and then look busy forever. So only completed requests and
 	// the agent's own probe prove that anything has waited.
 	waited := r.Waited - before.Waited

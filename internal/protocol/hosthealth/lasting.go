@@ -21,5 +21,5 @@ func (l *lasting) add(seen bool, elapsed time.Duration) {
 		step = -step / 2
 	}
 	l.score = min(max(l.score+step, 0), lastingDelay)
-	l.present = l.score == lastingDelay || l.present && l.score > 0
+	l.present = l.score == lastingDelay || (l.present && l.score > 0)
 }

@@ -64,7 +64,8 @@ type Gap struct {
 
 // Compare returns what own lacks of other. Both must be copies of one database.
 func Compare(own, other Holding) Gap {
-	end, otherEnd := own.History.End(), other.History.End()
+	end := own.History.End()
+	otherEnd := other.History.End()
 	switch {
 	case !own.History.IsComparable(other.History):
 		return compareByPosition(own, other)
@@ -104,7 +105,8 @@ func compareByPosition(own, other Holding) Gap {
 // Shortfall returns the least that own lacked of other when it was reported, in the units of Position; 0: nothing, or
 // unknown. Offsets keep growing from one branch to the next, so unlike [Compare] it needs no common epoch.
 func Shortfall(own, other Holding) uint64 {
-	otherEnd, common := other.History.End(), uint64(0)
+	otherEnd := other.History.End()
+	common := uint64(0)
 	if own.History.Lacks(otherEnd) {
 		common = findCommonEnd(own.History, other.History)
 	}
@@ -119,7 +121,8 @@ func Shortfall(own, other Holding) uint64 {
 
 // IsComparable reports whether both histories are known, and of one series.
 func (h *History) IsComparable(other *History) bool {
-	end, otherEnd := h.End(), other.End()
+	end := h.End()
+	otherEnd := other.End()
 	return !end.IsZero() && !otherEnd.IsZero() && end.Series == otherEnd.Series
 }
 

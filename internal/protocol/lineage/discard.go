@@ -14,7 +14,8 @@ func (p Point) WholeBranch() Point {
 // one of the points to keep. The copy's history must have been read before the primary's.
 func WouldDiscard(own, primary *History, keep ...Point) bool {
 	for _, p := range keep {
-		if p.Offset = min(p.Offset, own.EndOf(p).Offset); primary.Lacks(p) {
+		p.Offset = min(p.Offset, own.EndOf(p).Offset)
+		if primary.Lacks(p) {
 			return true
 		}
 	}

@@ -105,6 +105,7 @@ func (h *History) Newest() *History {
 		return h
 	}
 	short := *h
-	short.Ends, short.Truncated = h.Ends[len(h.Ends)-MaxReported:], true
+	short.Ends = h.Ends[len(h.Ends)-MaxReported:]
+	short.Truncated = true
 	return &short
 }

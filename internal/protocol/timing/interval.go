@@ -25,7 +25,8 @@ const (
 	MaxReportInterval = 15 * time.Second
 )
 
-// ReportInterval returns the report interval for this many hosts. Zero means the heartbeat interval of each pair's policy.
+// ReportInterval returns the report interval for this many hosts. Zero means the heartbeat interval of each pair's
+// policy.
 func ReportInterval(hosts int) time.Duration {
 	if hosts <= fullRateHosts {
 		return 0

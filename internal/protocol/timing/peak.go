@@ -33,14 +33,16 @@ func (p *Peak[T]) Add(now T, delay time.Duration) {
 	if interval := time.Duration(now - p.last); p.last != 0 && interval <= maxSampleInterval {
 		b.measured += interval
 	}
-	b.worst, p.last = max(b.worst, delay), now
+	b.worst = max(b.worst, delay)
+	p.last = now
 }
 
 // Read returns the longest recent delay, and for how much of the window there were samples.
 func (p *Peak[T]) Read(now T) (worst, measured time.Duration) {
 	for _, b := range &p.buckets {
 		if int64(now)/int64(time.Minute)-b.minute < windowMinutes {
-			worst, measured = max(worst, b.worst), measured+b.measured
+			worst = max(worst, b.worst)
+			measured = measured + b.measured
 		}
 	}
 	return worst, measured

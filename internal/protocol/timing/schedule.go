@@ -75,9 +75,12 @@ func (s *Schedule[T]) Next(c Cadence) T {
 func (s *Schedule[T]) Send(now T, c Cadence, jitter float64) (announce time.Duration, overdue bool) {
 	overdue = s.waiting && time.Duration(now-s.waitingSince) >= c.retryDelay
 	if !s.waiting || s.turnsUrgent(c) { // a primary has no time for the backoff of its relaxed reports
-		s.waiting, s.waitingSince = true, now
+		s.waiting = true
+		s.waitingSince = now
 	}
-	s.lastSent, s.cadence, s.delay = now, c, c.Interval
+	s.lastSent = now
+	s.cadence = c
+	s.delay = c.Interval
 	if c.Relaxed {
 		announce = c.Interval
 		s.delay -= time.Duration(jitter * float64(c.Interval) / 10)
@@ -92,7 +95,8 @@ func (s *Schedule[T]) turnsUrgent(c Cadence) bool {
 // Answered records the answer to the report that was sent at the given instant.
 func (s *Schedule[T]) Answered(sent T) {
 	if s.waiting && sent >= s.waitingSince {
-		s.waiting, s.waitingSince = sent < s.lastSent, s.lastSent
+		s.waiting = sent < s.lastSent
+		s.waitingSince = s.lastSent
 	}
 }
 

@@ -62,7 +62,7 @@ func (t Timeouts) Validate() []string {
 		t.Lease, t.Heartbeat, t.Guard)
 	check(t.MirrorTimeout >= t.Heartbeat, "mirror_timeout (%v) must be at least one heartbeat (%v)",
 		t.MirrorTimeout, t.Heartbeat)
-	check(t.MirrorLagTimeout == 0 || t.MirrorLagTimeout >= time.Second && t.MirrorLagTimeout <= MaximumMirrorLagTimeout,
+	check(t.MirrorLagTimeout == 0 || (t.MirrorLagTimeout >= time.Second && t.MirrorLagTimeout <= MaximumMirrorLagTimeout),
 		"mirror_lag_timeout (%v) must be between 1s and 1h", t.MirrorLagTimeout)
 	check(t.ReleaseTimeout >= time.Second, "release_timeout (%v) must be at least 1s", t.ReleaseTimeout)
 	check(t.PromoteTimeout >= time.Second, "promote_timeout (%v) must be at least 1s", t.PromoteTimeout)
@@ -70,7 +70,7 @@ func (t Timeouts) Validate() []string {
 		t.RTO, t.Lease)
 	check(t.RPO >= time.Second, "rpo (%v) must be at least 1s", t.RPO)
 	spareAfter := cmp.Or(t.SpareAfter, DefaultSpareAfter)
-	check(t.SpareAfter == SpareOff || spareAfter >= t.Lease && t.SpareAfter <= MaximumSpareAfter,
+	check(t.SpareAfter == SpareOff || (spareAfter >= t.Lease && t.SpareAfter <= MaximumSpareAfter),
 		"spare-after (%v) must be off, or between the lease (%v) and 30 days", t.SpareAfter, t.Lease)
 	if t.SiteLimit != 0 {
 		check(t.SiteLimit >= MinimumSiteLimit && t.SiteLimit <= MaximumSiteLimit,

@@ -16,7 +16,8 @@ func FromHistory(h *lineage.History) *witnessv1.DataHistory {
 		Branches: make([]uint64, len(h.Ends)), Offsets: make([]uint64, len(h.Ends)), Extra: h.Extra,
 	}
 	for i, end := range h.Ends {
-		m.Branches[i], m.Offsets[i] = end.Branch, end.Offset
+		m.Branches[i] = end.Branch
+		m.Offsets[i] = end.Offset
 	}
 	return m
 }

@@ -56,7 +56,8 @@ func readXattrs(fd int) (map[string][]byte, error) {
 		case "", "security.capability", "security.ima", "security.evm": // They are valid for the old content only.
 			continue
 		}
-		if xattrs[name], err = readSized(func(b []byte) (int, error) { return unix.Fgetxattr(fd, name, b) }); err != nil {
+		xattrs[name], err = readSized(func(b []byte) (int, error) { return unix.Fgetxattr(fd, name, b) })
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -117,8 +118,8 @@ func (s Attributes) ApplyFile(f *os.File) error {
 	return nil
 }
 
-// CopyAttributes gives one file or directory the attributes of another. Call it before filling a directory, so that the new
-// files inherit its group, default ACL and label.
+// CopyAttributes gives one file or directory the attributes of another. Call it before filling a directory, so that the
+// new files inherit its group, default ACL and label.
 func CopyAttributes(from, to string) error {
 	s, err := ReadAttributes(from)
 	if err != nil {

@@ -11,7 +11,8 @@ func Lock(path string) (*os.File, error) {
 	if err != nil {
 		// On a file system that has turned read-only the agent must still start, to report that.
 		if existing, failed := os.Open(path); failed == nil {
-			f, err = existing, nil
+			f = existing
+			err = nil
 		}
 	}
 	if err != nil {

@@ -46,7 +46,8 @@ func RestrictDir(key, dir string, fix bool) (open []string, err error) {
 			continue
 		}
 		wide, bad := restrictMode("file in "+key, filepath.Join(dir, e.Name()), fix)
-		open, err = append(open, wide...), errors.Join(err, bad)
+		open = append(open, wide...)
+		err = errors.Join(err, bad)
 	}
 	return open, err
 }

@@ -84,7 +84,7 @@ func RestrictDir(key, dir string, fix bool) ([]string, error) {
 		return nil, nil
 	}
 	open, err := openToUsers(dir)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !open {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && !open) {
 		return nil, nil
 	}
 	if err != nil {

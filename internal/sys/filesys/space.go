@@ -55,7 +55,9 @@ func FindShortage(needs map[string]int64, vague bool) (*Shortage, error) {
 		if disk.Need > disk.Free && !vague {
 			return disk, nil
 		}
-		all.Need, all.Free, all.Dir = all.Need+disk.Need, all.Free+disk.Free, disk.Dir
+		all.Need = all.Need + disk.Need
+		all.Free = all.Free + disk.Free
+		all.Dir = disk.Dir
 	}
 	if all.Need > all.Free {
 		return all, nil

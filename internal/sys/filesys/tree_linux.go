@@ -31,7 +31,7 @@ type treeCopy struct {
 
 func (c treeCopy) copyEntry(ctx context.Context, rel string) error {
 	old, err := c.source.Lstat(rel)
-	if err = errors.Join(err, ctx.Err()); err != nil || c.skip != nil && c.skip(rel, old) {
+	if err = errors.Join(err, ctx.Err()); err != nil || (c.skip != nil && c.skip(rel, old)) {
 		return err
 	}
 	switch current, err := c.target.Lstat(rel); {

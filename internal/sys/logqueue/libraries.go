@@ -18,7 +18,9 @@ func captureLibraries(log *slog.Logger) {
 
 	// gRPC also sends a line to the writers of all lower levels, so only one is set. Its variables keep their meaning.
 	at := func(level slog.Level) io.Writer { return slog.NewLogLogger(log.Handler(), level).Writer() }
-	infos, warnings, errors := io.Discard, io.Discard, io.Discard
+	infos := io.Discard
+	warnings := io.Discard
+	errors := io.Discard
 	switch strings.ToLower(os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL")) {
 	case "info":
 		infos = at(slog.LevelInfo)

@@ -144,7 +144,8 @@ func (q *Queue) writeLines() {
 		}
 	}
 	close(q.idle)
-	q.idle, q.lines = nil, nil
+	q.idle = nil
+	q.lines = nil
 	if q.reported < q.dropped && q.retry == nil {
 		q.retry = time.AfterFunc(retryInterval, q.retryReport)
 	}

@@ -16,8 +16,8 @@ const (
 	shortestSlice = 100 * time.Microsecond
 )
 
-// RaisePriority gives this process the highest priority, if it may. Linux keeps a nice value for each thread, which new threads
-// inherit.
+// RaisePriority gives this process the highest priority, if it may. Linux keeps a nice value for each thread, which new
+// threads inherit.
 func RaisePriority() {
 	for range 2 { // The second pass finds the threads that were started during the first.
 		setThreads("self", highest, shortestSlice)

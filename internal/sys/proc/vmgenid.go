@@ -40,7 +40,8 @@ func OpenVMGeneration() (io.ReadCloser, error) {
 	return log, nil
 }
 
-// WaitForVMGeneration returns nil when the ID has changed, or the error that ends the log. Each read must yield one record.
+// WaitForVMGeneration returns nil when the ID has changed, or the error that ends the log. Each read must yield one
+// record.
 func WaitForVMGeneration(log io.Reader) error {
 	record := make([]byte, maxRecord)
 	for {

@@ -65,7 +65,8 @@ func dialFirst(
 ) attempt {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results, returned := make(chan attempt), make(chan struct{})
+	results := make(chan attempt)
+	returned := make(chan struct{})
 	defer close(returned)
 	try := func(ip netip.Addr) {
 		conn, err := dial(ctx, ip)
@@ -84,7 +85,8 @@ func dialFirst(
 		known, updated := current()
 		untried := slices.DeleteFunc(slices.Clone(known), func(ip netip.Addr) bool { return slices.Contains(tried, ip) })
 		if len(untried) > 0 && headStart == nil {
-			tried, running = append(tried, untried[0]), running+1
+			tried = append(tried, untried[0])
+			running = running + 1
 			headStart = time.After(chooseHeadStart(ctx, len(untried)))
 			go try(untried[0])
 		}
@@ -96,7 +98,9 @@ func dialFirst(
 			if result.err == nil {
 				return result
 			}
-			running, firstErr, headStart = running-1, cmp.Or(firstErr, result.err), nil
+			running = running - 1
+			firstErr = cmp.Or(firstErr, result.err)
+			headStart = nil
 		case <-headStart:
 			headStart = nil
 		case <-updated:

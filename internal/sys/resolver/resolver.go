@@ -224,7 +224,8 @@ func (r *Resolver) keepResolved(host string, n *name) {
 		if err == nil {
 			backoff = minLookupInterval
 		} else {
-			interval, backoff = backoff, min(2*backoff, refreshInterval)
+			interval = backoff
+			backoff = min(2*backoff, refreshInterval)
 		}
 		if clock.Sleep(r.ctx, minLookupInterval) != nil {
 			return
@@ -261,7 +262,8 @@ func (r *Resolver) endLookup(n *name, found []netip.Addr, err error) (changed bo
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	close(n.updated)
-	n.updated, n.err = make(chan struct{}), err
+	n.updated = make(chan struct{})
+	n.err = err
 	if err != nil {
 		return false
 	}

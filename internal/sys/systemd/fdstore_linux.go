@@ -13,7 +13,8 @@ import (
 // which would inherit them, and before NOTIFY_SOCKET is removed from the environment.
 func OpenStore() *Store {
 	s := &Store{inherited: map[string]*os.File{}}
-	if s.capacity, _ = strconv.Atoi(os.Getenv("FDSTORE")); s.capacity > 0 {
+	s.capacity, _ = strconv.Atoi(os.Getenv("FDSTORE"))
+	if s.capacity > 0 {
 		s.socket = os.Getenv("NOTIFY_SOCKET")
 		_ = os.Unsetenv("FDSTORE") // cannot fail on Linux
 	}

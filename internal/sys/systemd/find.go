@@ -37,14 +37,15 @@ type Service struct {
 // queryTimeout bounds a query to systemd.
 const queryTimeout = 10 * time.Second
 
-// FindDatabaseUnit returns the units that run or would start a server, sorted. With an error it still returns those that it knows
-// without systemd.
+// FindDatabaseUnit returns the units that run or would start a server, sorted. With an error it still returns those
+// that it knows without systemd.
 //
 // The server's cgroup alone would prove nothing: a server started from cron, SSH or the agent is in their unit.
 // So the server must be the unit's main process.
 func FindDatabaseUnit(ctx context.Context, s Server) ([]string, error) {
 	services, err := listServices(ctx, s.Packaged)
-	names := slices.Concat(s.selectUnits(services), findRecorded(OverrideDir, s.DataDir), findRecorded(runtimeDir, s.DataDir))
+	names := slices.Concat(s.selectUnits(services), findRecorded(OverrideDir, s.DataDir),
+		findRecorded(runtimeDir, s.DataDir))
 	slices.Sort(names)
 	return slices.Compact(names), err
 }
@@ -53,7 +54,7 @@ func (s Server) selectUnits(services []Service) []string {
 	var names []string
 	guess := s.Packaged
 	for _, service := range services {
-		if s.PID != 0 && service.mainPID == s.PID || s.Starts != nil && s.Starts(service) {
+		if (s.PID != 0 && service.mainPID == s.PID) || (s.Starts != nil && s.Starts(service)) {
 			names = append(names, service.Name)
 		}
 		if service.Name == guess && s.Starts != nil {
@@ -90,7 +91,7 @@ func findRecorded(dir, dataDir string) []string {
 		text, _ := os.ReadFile(file) // It may have just been removed.
 		for line := range strings.Lines(string(text)) {
 			data, isCondition := strings.CutPrefix(line, "ConditionPathExists=")
-			if isCondition && filepath.Dir(data) == dataDir || line == dataDirComment(dataDir) {
+			if (isCondition && filepath.Dir(data) == dataDir) || line == dataDirComment(dataDir) {
 				names = append(names, strings.TrimSuffix(filepath.Base(filepath.Dir(file)), ".d"))
 			}
 		}
@@ -117,7 +118,8 @@ func listServices(ctx context.Context, name string) ([]Service, error) {
 func parseServices(text string) []Service {
 	var services []Service
 	for block := range strings.SplitSeq(text, "\n\n") {
-		s, command := Service{Env: map[string]string{}}, ""
+		s := Service{Env: map[string]string{}}
+		command := ""
 		for line := range strings.SplitSeq(block, "\n") {
 			switch key, value, _ := strings.Cut(line, "="); key {
 			case "Id":
@@ -135,7 +137,8 @@ func parseServices(text string) []Service {
 				s.setVariables(strings.Split(string(content), "\n"))
 			}
 		}
-		if s.Command = s.expandCommand(command); len(s.Command) > 0 {
+		s.Command = s.expandCommand(command)
+		if len(s.Command) > 0 {
 			services = append(services, s)
 		}
 	}

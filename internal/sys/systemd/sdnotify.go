@@ -26,8 +26,8 @@ type Notifier struct {
 	socket
 }
 
-// OpenNotifier returns nil if systemd expects no notifications. Call it before starting child processes: it removes systemd's
-// variables from the environment, so that no child can notify in this process's place.
+// OpenNotifier returns nil if systemd expects no notifications. Call it before starting child processes: it removes
+// systemd's variables from the environment, so that no child can notify in this process's place.
 func OpenNotifier() (*Notifier, error) {
 	address := os.Getenv("NOTIFY_SOCKET")
 	if err := os.Unsetenv("NOTIFY_SOCKET"); err != nil {

@@ -112,7 +112,7 @@ func (s *Sockets) KeepSessions(address string, file *os.File) error {
 
 // Close leaves the sockets in the store if keep is set and the next process can take them, and otherwise removes them.
 func (s *Sockets) Close(keep bool) {
-	if s.CheckStore() != nil || keep && takesSockets(os.Args[0]) {
+	if s.CheckStore() != nil || (keep && takesSockets(os.Args[0])) {
 		return
 	}
 	for _, name := range s.names {

@@ -82,7 +82,7 @@ func UnitOf(pid int) (string, error) {
 func unitIn(groups string) string {
 	for line := range strings.Lines(groups) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(fields) != 3 || fields[1] != "" && fields[1] != "name=systemd" {
+		if len(fields) != 3 || (fields[1] != "" && fields[1] != "name=systemd") {
 			continue
 		}
 		for name := range strings.SplitSeq(fields[2], "/") {

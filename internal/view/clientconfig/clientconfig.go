@@ -29,7 +29,8 @@ type Pair struct {
 
 // Behind returns the pair as its clients see it through a TCP load balancer: as one gate, which may be lost like any.
 func (p Pair) Behind(balancer Address) Pair {
-	p.VIP, p.Hosts = Address{}, []Host{{Database: balancer, Gate: balancer}}
+	p.VIP = Address{}
+	p.Hosts = []Host{{Database: balancer, Gate: balancer}}
 	return p
 }
 
@@ -87,9 +88,11 @@ func TimeoutsFor(lease, mirrorTimeout time.Duration) Timeouts {
 func (p Pair) resolveRoute(route Route) (Route, []Address, error) {
 	var gates, databases []Address
 	for _, h := range p.Hosts {
-		gates, databases = append(gates, h.Gate), append(databases, h.Database)
+		gates = append(gates, h.Gate)
+		databases = append(databases, h.Database)
 	}
-	hasVIP, hasGates := p.VIP != Address{}, !slices.Contains(gates, Address{})
+	hasVIP := p.VIP != Address{}
+	hasGates := !slices.Contains(gates, Address{})
 	switch {
 	case hasVIP && (route == ViaBest || route == ViaVIP):
 		return ViaVIP, []Address{p.VIP}, checkAddresses(p.VIP)
@@ -137,7 +140,9 @@ func isPlain(name string) bool {
 func joinAddresses(list []Address) (hosts, ports, both string) {
 	var h, p, b []string
 	for _, a := range list {
-		h, p, b = append(h, a.Host), append(p, fmt.Sprint(a.Port)), append(b, a.String())
+		h = append(h, a.Host)
+		p = append(p, fmt.Sprint(a.Port))
+		b = append(b, a.String())
 	}
 	return strings.Join(h, ","), strings.Join(p, ","), strings.Join(b, ",")
 }

@@ -33,7 +33,8 @@ type connection struct {
 func Driver(p Pair, driver string, route Route) (string, error) {
 	route, targets, err := p.resolveRoute(route)
 	c := connection{Timeouts: TimeoutsFor(p.Lease, p.MirrorTimeout), database: p.Database, targets: targets}
-	if c.pooled = len(p.Poolers) > 0; c.pooled {
+	c.pooled = len(p.Poolers) > 0
+	if c.pooled {
 		c.targets, c.Read, err = p.Poolers, c.Queue+c.Read, p.checkPoolers()
 	}
 	if err := cmp.Or(err, checkName("database", p.Database)); err != nil {

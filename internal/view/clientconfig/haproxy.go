@@ -50,9 +50,11 @@ func HAProxy(p Pair, example string) (string, error) {
 }
 
 func (h Host) fillServerLine(line string) string {
-	check, agent := fmt.Sprintf(" port %d", h.HTTP.Port), fmt.Sprintf(" agent-port %d", h.HTTP.Port)
+	check := fmt.Sprintf(" port %d", h.HTTP.Port)
+	agent := fmt.Sprintf(" agent-port %d", h.HTTP.Port)
 	if h.HTTP.Host != h.Database.Host {
-		check, agent = " addr "+h.HTTP.formatHost()+check, " agent-addr "+h.HTTP.formatHost()+agent
+		check = " addr " + h.HTTP.formatHost() + check
+		agent = " agent-addr " + h.HTTP.formatHost() + agent
 	}
 	return strings.NewReplacer("db1:5432", h.Database.String(), "db1", h.Name, " port 7413", check,
 		" agent-port 7413", agent).Replace(line)

@@ -152,13 +152,15 @@ func (t Table) Beside(s Screen) Table {
 	if s.Width <= 0 {
 		return t
 	}
-	last, used := len(t.Columns)-1, false
+	last := len(t.Columns) - 1
+	used := false
 	others := t.Clean().withoutColumn(last)
 	room := s.Width - gap - totalWidth(others.fitWidths(Screen{}, nil))
 	t.Below = make([]string, len(t.Rows))
 	for i, row := range t.Rows {
 		if row[last].width() > room {
-			t.Below[i], row[last].Text = row[last].Text, ""
+			t.Below[i] = row[last].Text
+			row[last].Text = ""
 		}
 		used = used || row[last].Text != ""
 	}
@@ -217,7 +219,8 @@ func (t Table) writeRow(b *strings.Builder, s Screen, widths []int, row []Cell) 
 		height = max(height, len(fields[i]))
 	}
 	for n := range height {
-		line, pending := "", 0
+		line := ""
+		pending := 0
 		for i, lines := range fields {
 			text := ""
 			if n < len(lines) {
@@ -261,7 +264,8 @@ func wrapLines(text string, width int) []string {
 	for word := range strings.FieldsSeq(text) {
 		rest := []rune(word)
 		if len(line) > 0 && len(line)+1+len(rest) > width {
-			lines, line = append(lines, string(line)), nil
+			lines = append(lines, string(line))
+			line = nil
 		}
 		if len(line) > 0 {
 			line = append(line, ' ')
@@ -269,7 +273,8 @@ func wrapLines(text string, width int) []string {
 		for len(line)+len(rest) > width {
 			n := width - len(line)
 			lines = append(lines, string(append(line, rest[:n]...)))
-			line, rest = nil, rest[n:]
+			line = nil
+			rest = rest[n:]
 		}
 		line = append(line, rest...)
 	}

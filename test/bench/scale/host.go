@@ -145,7 +145,8 @@ func (h *host) asPartner() partnerView {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.link == nil {
-		return partnerView{lostAt: h.lostAt, reachable: time.Since(h.lostAt) < leaseDuration, overdue: !time.Now().Before(h.missedAt)}
+		return partnerView{lostAt: h.lostAt, reachable: time.Since(h.lostAt) < leaseDuration,
+			overdue: !time.Now().Before(h.missedAt)}
 	}
 	return partnerView{reachable: true, follows: h.instances[0].last.Mirror == h.name}
 }

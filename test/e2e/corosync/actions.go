@@ -32,8 +32,9 @@ type (
 var actions = map[string]action{
 	// Faults and repairs.
 	"power-off": onHost((*clusterLab).powerOff), "power-on": onHost((*clusterLab).powerOn),
-	"pause": onHost((*clusterLab).pauseHost), "thaw": onHost((*clusterLab).thawHost), "repair-host": onHost((*clusterLab).repairHost),
-	"stop": onUnits("stop"), "start": onUnits("start"), "restart": onUnits("restart"),
+	"pause": onHost((*clusterLab).pauseHost), "thaw": onHost((*clusterLab).thawHost),
+	"repair-host": onHost((*clusterLab).repairHost),
+	"stop":        onUnits("stop"), "start": onUnits("start"), "restart": onUnits("restart"),
 	"kill": onUnits("kill", "--signal=SIGKILL"), "freeze": onUnits("kill", "--signal=SIGSTOP"),
 	"split": onLab((*clusterLab).splitCluster), "repair-network": onLab((*clusterLab).repairNetwork),
 	"cut-from-witness": onHost((*clusterLab).cutFromWitness), "drop-answers": onHost((*clusterLab).dropAnswers),
@@ -57,10 +58,13 @@ var actions = map[string]action{
 	// An operator's commands. Those for clusters are named after their RPCs.
 	"AddClusterNode": onLab(func(l *clusterLab) { l.ctl("cluster", "add", clusterName, "c1", "c2") }),
 	"SetCluster":     func(l *clusterLab, a []string) { l.ctl("cluster", "set", clusterName, "--handover", a[0]) },
-	"ForceCluster":   onHost(func(l *clusterLab, h *host.Host) { l.ctl("cluster", "force", clusterName, "--host-off", h.Name) }),
-	"RemoveCluster":  onLab(func(l *clusterLab) { l.ctl("cluster", "remove", clusterName) }),
-	"snapshot":       onLab(func(l *clusterLab) { l.ctl("snapshot", filepath.Join(l.fleet.Dir(), "backup")) }),
-	"restore":        onLab((*clusterLab).restoreWitness),
+	"ForceCluster": onHost(func(l *clusterLab,
+		h *host.Host) {
+		l.ctl("cluster", "force", clusterName, "--host-off", h.Name)
+	}),
+	"RemoveCluster": onLab(func(l *clusterLab) { l.ctl("cluster", "remove", clusterName) }),
+	"snapshot":      onLab(func(l *clusterLab) { l.ctl("snapshot", filepath.Join(l.fleet.Dir(), "backup")) }),
+	"restore":       onLab((*clusterLab).restoreWitness),
 	"set-timeout": func(l *clusterLab, a []string) {
 		l.setup.timeout = l.parseDuration(a[1])
 		l.writeCorosyncConfig(l.findHost(a[0]))
@@ -68,7 +72,8 @@ var actions = map[string]action{
 
 	// Waits and checks.
 	"await-whole": onLab((*clusterLab).awaitWhole), "await-refusal": onHost((*clusterLab).awaitRefusal),
-	"await-rejoin": (*clusterLab).awaitRejoin, "await-nack": onHost((*clusterLab).awaitNewNack), "no-vote": onHost((*clusterLab).expectNoVote),
+	"await-rejoin": (*clusterLab).awaitRejoin, "await-nack": onHost((*clusterLab).awaitNewNack),
+	"no-vote":               onHost((*clusterLab).expectNoVote),
 	"await-restored-holder": onHost((*clusterLab).awaitRestoredHolder),
 
 	"find-leader": onLab((*clusterLab).nameNodes),

@@ -186,7 +186,8 @@ func (l *clusterLab) await(what string, done func() bool) {
 }
 
 func (l *clusterLab) awaitEvery(interval time.Duration, what string, done func() bool) {
-	l.check(testenv.PollEvery(l.ctx, interval, stepTimeout, func() error { return testenv.Want(done(), "waiting for %s", what) }))
+	l.check(testenv.PollEvery(l.ctx, interval, stepTimeout,
+		func() error { return testenv.Want(done(), "waiting for %s", what) }))
 }
 
 // run runs a command that must succeed on a host, and returns its output.

@@ -75,7 +75,9 @@ func (b *builder) listWriters(ctx context.Context, engine string) ([]writer, err
 	}, err
 }
 
-func runPartitions(ctx context.Context, o options, f *lab.Fleet, page lab.ManualPage, result *check.Result) (err error) {
+func runPartitions(
+	ctx context.Context, o options, f *lab.Fleet, page lab.ManualPage, result *check.Result,
+) (err error) {
 	p := &partitions{options: o, fleet: f, writers: map[*lab.Host][]writer{}, result: result}
 	if p.machine, err = f.NewClientMachine("clients"); err != nil {
 		return err

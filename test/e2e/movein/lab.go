@@ -27,7 +27,8 @@ const (
 	stepTimeout = 2 * time.Minute
 )
 
-// moveLab is a witness, the hosts db1, db2 and so on, and an administrator's machine from which scripts reach them by ssh.
+// moveLab is a witness, the hosts db1, db2 and so on, and an administrator's machine from which scripts reach them by
+// ssh.
 type moveLab struct {
 	*lab.Lab
 	hosts []*lab.Host

@@ -33,7 +33,8 @@ func (i *run) newSession(ctx context.Context, l tds.Login, kill func()) (tds.Ses
 		disabled := sqlError(18470, loginClass, "Login failed for user '%s'. Reason: The account is disabled.", l.User)
 		return nil, tds.Greeting{}, []tds.Error{wireError(disabled)}
 	}
-	s := &session{instance: i, database: "master", entry: &model.MasterSession{Login: l.User, Database: l.Database, Kill: kill}}
+	s := &session{instance: i, database: "master",
+		entry: &model.MasterSession{Login: l.User, Database: l.Database, Kill: kill}}
 	if l.Database == "" || systemDatabase(l.Database) {
 		i.model.Catalog().Add(s.entry)
 		return s, tds.Greeting{Database: s.database}, nil

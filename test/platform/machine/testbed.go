@@ -276,7 +276,8 @@ func (l *testbed) runRow(
 	for range sessions {
 		clients.Start(ctx, databases...)
 	}
-	testenv.Eventually(ctx, time.Minute, func() bool { return len(clients.Ops()) > 10*sessions }) // or else the gap shows it
+	// Or else the gap shows it.
+	testenv.Eventually(ctx, time.Minute, func() bool { return len(clients.Ops()) > 10*sessions })
 	from := time.Now()
 	if err = r.do(ctx, l); err == nil {
 		err = l.waitSettled(ctx)

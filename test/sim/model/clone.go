@@ -73,8 +73,9 @@ func (s *state) sendCloneHeartbeats() {
 func (s *state) cloneReports() {
 	c := s.clone
 	c.sequence++
-	report := direct.Report(direct.Sender{Host: c.of.String(), Start: "0", Incarnation: cloneIncarnation, Sequence: c.sequence,
-		Member: memberOf(c.of)}, c.state.Report(s.hostNow()))
+	report := direct.Report(direct.Sender{Host: c.of.String(), Start: "0", Incarnation: cloneIncarnation,
+		Sequence: c.sequence,
+		Member:   memberOf(c.of)}, c.state.Report(s.hostNow()))
 	s.stepLeader(&pair.ReportReceived{Report: report, Receipt: s.witnessNow()})
 	asked := pair.Confirmed{Host: hostID(c.of), Incarnation: cloneIncarnation, Receipt: s.witnessNow(), AskLease: true}
 	_, acts := pair.Step(*s.record, s.leader.watch, asked, s.witnessNow())

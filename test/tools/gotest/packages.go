@@ -23,7 +23,7 @@ var (
 	testSupport = regexp.MustCompile(`test(/|$)`)
 	// raceScope matches the long-running parts of the product.
 	raceScope = regexp.MustCompile(
-		`^(agent|client|raftstore|witnessd|cmd/witnessctl|internal/(console|sys/clock|sys/filesys|sys/systemd|sys/socket))(/|$)`)
+		`^(agent|client|raftstore|witnessd|cmd/witnessctl|internal/(console|sys))(/|$)`)
 )
 
 // goPackage is what go list reports about a package, and its tests.

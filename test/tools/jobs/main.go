@@ -241,7 +241,8 @@ func runScript(ctx context.Context, script, prefix string, env ...string) error 
 		return err
 	}
 	err = cmd.Wait()
-	if !testenv.Eventually(context.Background(), cleanupTimeout, func() bool { return syscall.Kill(-cmd.Process.Pid, 0) != nil }) {
+	if !testenv.Eventually(context.Background(), cleanupTimeout,
+		func() bool { return syscall.Kill(-cmd.Process.Pid, 0) != nil }) {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	}
 	_ = os.Remove(prefix + ".bin")

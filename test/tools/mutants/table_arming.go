@@ -13,8 +13,8 @@ func armingMutants() []mutant {
 			[]command{scenario("TestTextScenarios")}},
 		{"stale-sole-trusted", "R8", "A response from the witness is always current.",
 			oneEdit(holdFile,
-				"return s.haveRecord && s.epoch.right == RightSole && s.File.Revision > s.armSent",
-				"return s.haveRecord && s.epoch.right == RightSole"),
+				"return (s.haveRecord && s.epoch.right == RightSole && s.File.Revision > s.armSent) || s.isOverridden()",
+				"return (s.haveRecord && s.epoch.right == RightSole) || s.isOverridden()"),
 			[]command{scenario("TestMutantsOfRights")}},
 		{"older-response-applied", "R8",
 			"The last response to arrive is the newest, and the file keeps the highest revision.",
@@ -25,8 +25,8 @@ func armingMutants() []mutant {
 `, `	s.applyRecord(e, now, o)
 `},
 				{recordFile,
-					"= e.Name, e.Revision, e.Longest, e.Timing",
-					"= e.Name, max(e.Revision, f.Revision), e.Longest, e.Timing"},
+					"f.Revision = e.Revision",
+					"f.Revision = max(e.Revision, f.Revision)"},
 			},
 			[]command{scenario("TestMutantsOfRights")}},
 		{"restart-trusts-sole", "R8", "A restarted agent has no request in flight.",
@@ -55,8 +55,14 @@ func armingMutants() []mutant {
 			[]command{scenario("TestEngineTrouble")}},
 		{"baseline-read-too-early", "R8", "It does not matter when the WAL position is read.",
 			[]edit{
-				{operateFile, "p.run, p.since, p.based, p.synced = e.Engine.Run, e.Engine.Began, false, false",
-					"p.run, p.since, p.based, p.baseline = e.Engine.Run, 0, true, s.engine.MirrorFlushed"},
+				{operateFile, `		p.since = e.Engine.Began
+		p.based = false
+		p.synced = false
+`,
+					`		p.since = 0
+		p.based = true
+		p.baseline = s.engine.MirrorFlushed
+`},
 			},
 			[]command{scenario("TestTextScenarios")}},
 		{"new-primary-commits-alone", "R8", "The old primary is gone, so there is no mirror to wait for.",

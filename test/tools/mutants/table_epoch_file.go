@@ -58,7 +58,8 @@ func epochFileMutants() []mutant {
 			[]edit{
 				{partnerFile, " || e.Host != s.File.Mirror {", " {"},
 				{partnerFile, " || e.Host != s.File.Peer.Host {\n		s.handleSiteLease(e)", " {\n		s.handleSiteLease(e)"},
-				{partnerFile, "(msg, now, o); e.Host != s.File.Peer.Host {", "(msg, now, o); false {"},
+				{partnerFile, "if e.Host != s.File.Peer.Host {",
+					"if false {"},
 			},
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"lower-epoch-accepted", "R7 R11 R15", "The witness is more reliable than the epoch file.",

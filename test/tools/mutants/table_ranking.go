@@ -27,7 +27,8 @@ func rankingMutants() []mutant {
 			oneEdit(witnessSiteFile, "q.require(!rep.OnlyMarksChecked,", "q.require(true,"),
 			[]command{scenario("TestRevertedSiteStandby")}},
 		{"reconnected-site-standby-trusted", "R27", "A replica that streams again has what it had confirmed.",
-			oneEdit("agent/lease/continuity.go", "caughtUp := !s.IsReplica() && hasMarkedCommits ||", "caughtUp := true || hasMarkedCommits ||"),
+			oneEdit("agent/lease/continuity.go", "caughtUp := (!s.IsReplica() && hasMarkedCommits) || (goal.position > 0 && goal.isReachedBy(e))",
+				"caughtUp := true || hasMarkedCommits || (goal.position > 0 && goal.isReachedBy(e))"),
 			[]command{scenario("TestRevertedSiteStandby")}},
 		{"site-failover-leaves-no-mark", "R27", "The standby keeps its data until its promotion ends.",
 			oneEdit("witnessd/pair/mark.go", "r.SiteLeasesWithheld() && !end.IsZero()", "false"),
@@ -42,7 +43,11 @@ func rankingMutants() []mutant {
 			oneEdit(lossFile, "s.Report.Engine.Stopped || s.durability.Unchecked", "false"),
 			[]command{scenario("TestWarningOutlastsCrash")}},
 		{"failover-lost-nothing-unexamined", "R29", "No commit is acknowledged before the mirror has it.",
-			oneEdit("witnessd/pair/cost.go", "t.Former, t.FormerEpoch = r.Primary, r.Epoch", ""),
+			oneEdit("witnessd/pair/cost.go", `		t.Former = r.Primary
+		t.FormerEpoch = r.Epoch
+`,
+				`
+`),
 			[]command{scenario("TestStatedLosses")}},
 	}
 }

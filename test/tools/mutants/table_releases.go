@@ -7,8 +7,11 @@ func releaseMutants() []mutant {
 			oneEdit(holdFile, "s.File.Primary == s.Self && s.File.Released < s.File.Epoch", "s.File.Primary == s.Self"),
 			[]command{scenario("TestTextScenarios")}},
 		{"release-not-saved", "R9 R7", "The witness is notified of the release and will remember it.",
-			oneEdit(releaseFile, "s.epoch.release.everything\n\ts.epoch.release = release{}\n\ts.epoch.witnessLease, s.epoch.partnerLease = 0, 0\n\ts.saveFile(o)\n",
-				"s.epoch.release.everything\n\ts.epoch.release = release{}\n\ts.epoch.witnessLease, s.epoch.partnerLease = 0, 0\n"),
+			oneEdit(releaseFile, `	s.saveFile(o)
+	o.note(true, "epoch %d released", s.File.Epoch)
+`,
+				`	o.note(true, "epoch %d released", s.File.Epoch)
+`),
 			[]command{whole("TestReleasedStaysReleased")}},
 		{"released-before-stop", "R9", "The database is shutting down, so the mirror can take over.",
 			oneEdit(releaseFile, `	if !s.epoch.release.stopped {

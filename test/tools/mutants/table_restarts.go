@@ -22,9 +22,8 @@ func restartMutants() []mutant {
 			[]command{scenario("TestRestart")}},
 		{"not-fenced-after-restart", "R10",
 			"A running database can be left alone, because its agent was down only briefly.",
-			oneEdit(holdFile, `	case s.allowed || s.engineObserved && s.runsAsPrimary() && s.File.Epoch > 0:
-`, `	case s.allowed:
-`),
+			oneEdit(holdFile, "case s.allowed || (s.engineObserved && s.runsAsPrimary() && s.File.Epoch > 0):",
+				"case s.allowed:"),
 			[]command{whole("TestRestartGate")}},
 	}
 }

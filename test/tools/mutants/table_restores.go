@@ -27,8 +27,11 @@ func restoreMutants() []mutant {
 			[]command{sim()}},
 		{"adopted-as-leased", "R15", "The pair was leased at the time of the backup, so it still is.",
 			oneEdit(applyFile,
-				"r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil",
-				"r.Stage, r.Epoch, r.Procedure = StageReady, b.Epoch, nil"),
+				`	r.Right = RightSole
+	r.Procedure = nil
+`,
+				`	r.Procedure = nil
+`),
 			[]command{scenario("TestRestoredWitness")}},
 		{"generation-not-raised", "R15", "Revisions can continue from the backup's last one.",
 			oneEdit(applyFile, `	r.Revision = NewRevision(b.Generation)
@@ -40,7 +43,8 @@ func restoreMutants() []mutant {
 				"if s.Report.Epoch > r.Epoch+1<<40 {"),
 			[]command{scenario("TestRestoredWitness")}},
 		{"replaced-mirror-not-awaited", "R25", "Without replicas, the backup names every host that can be the primary.",
-			oneEdit(unlistedFile, "notReplaced || mirror.standing == waived", "notReplaced || true"),
+			oneEdit(unlistedFile, "ok := (roll.find(primary.Host).current && notReplaced) || mirror.standing == waived",
+				"ok := (roll.find(primary.Host).current && notReplaced) || true"),
 			[]command{scenario("TestRestoredBeforeReplacement")}},
 		{"later-unlisted-epoch-ignored", "R25", "The hosts in the backup know of every later epoch.",
 			oneEdit(unlistedFile, "e.file.epoch <= known", "true"),
@@ -55,7 +59,8 @@ func restoreMutants() []mutant {
 			oneEdit("witnessd/pair/override.go", "&& rep.Engine.Primary", "&& !rep.Engine.Stopped"),
 			[]command{scenario("TestBreakGlassAndStartingPrimary")}},
 		{"break-glass-proves-no-takeover", "R18 R25", "A primary that accepts writes was not replaced.",
-			oneEdit(unlistedFile, "primary.Serving && !primary.Override", "primary.Serving"),
+			oneEdit(unlistedFile, "notReplaced := (primary.Serving && !primary.Override) || primary.HearsPartner",
+				"notReplaced := primary.Serving || primary.HearsPartner"),
 			[]command{scenario("TestRestoredBeforeReplacementAndBreakGlass")}},
 		{"arriving-host-not-awaited", "R15 R27", "A waived host that has shown no data has none.",
 			oneEdit(rollCallFile, "*h.waived || c.breakGlass != nil", "c.breakGlass != nil"),
@@ -64,7 +69,8 @@ func restoreMutants() []mutant {
 			oneEdit("witnessd/pair/mark.go", ".Merge(w.markUnknownBranch(r, b))", ""),
 			[]command{scenario("TestRevertedPrimary")}},
 		{"no-epoch-gap-for-waived-host", "R15", "An operator declared the host lost, so it will not return.",
-			oneEdit(recoveryFile, "e.listed && !e.report.FileKnown || ", ""),
+			oneEdit(recoveryFile, "return (e.listed && !e.report.FileKnown) || e.file.epoch > epoch",
+				"return e.file.epoch > epoch"),
 			[]command{scenario("TestRestoredWitness")}},
 	}
 }

@@ -95,7 +95,9 @@ func (s *Service) describeArrival(
 	m := &witnessv1.Arrival{Certified: convert.Timestamp(a.certified), TokenExpires: convert.Timestamp(a.token)}
 	const start = "start its agent; witness-agent doctor on that host shows why it cannot reach the witness"
 	why := func(reason pair.Reason, detail, do string) {
-		m.Reason, m.Detail, m.Do = string(reason), detail, do
+		m.Reason = string(reason)
+		m.Detail = detail
+		m.Do = do
 	}
 	switch {
 	case a.present:
@@ -132,7 +134,8 @@ func (s *Service) collectKnownHosts(ctx context.Context) map[string]*knownHost {
 		for _, m := range r.Hosts() {
 			if m.Engine != "" {
 				a := of(string(m.Host))
-				a.pair, a.name = r.ID, r.Name
+				a.pair = r.ID
+				a.name = r.Name
 			}
 		}
 	}
@@ -176,7 +179,8 @@ const maxSuggestions = 3
 func similarNames(name string, known map[string]*knownHost) []string {
 	likeness := map[string]int{}
 	for host := range known {
-		a, b := strings.ToLower(name), strings.ToLower(host)
+		a := strings.ToLower(name)
+		b := strings.ToLower(host)
 		mistakes := configfile.EditDistance(a, b)
 		if strings.HasPrefix(a, b+".") || strings.HasPrefix(b, a+".") { // with the domain and without
 			mistakes = 0

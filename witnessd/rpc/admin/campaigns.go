@@ -46,7 +46,9 @@ func (s *Service) ExplainCampaign(
 	for i, bad := range blocked {
 		step := m.GetSteps()[i]
 		step.State = witnessv1.CampaignState_CAMPAIGN_STATE_LEFT
-		step.Reason, step.Detail, step.Do = string(bad.Reason), bad.Detail, bad.Do
+		step.Reason = string(bad.Reason)
+		step.Detail = bad.Detail
+		step.Do = bad.Do
 	}
 	return &witnessv1.ExplainCampaignResponse{Campaign: m}, nil
 }
@@ -142,7 +144,8 @@ func (s *Service) ListCampaigns(
 		return nil, s.ToStatus(err, "")
 	}
 	m := &witnessv1.ListCampaignsResponse{}
-	all, access := s.Ledger.Campaigns(), s.accessOf(ctx)
+	all := s.Ledger.Campaigns()
+	access := s.accessOf(ctx)
 	for _, c := range all {
 		switch {
 		case !access.CoversCampaign(c):
@@ -241,7 +244,9 @@ func (s *Service) explainWaits(ctx context.Context, c campaign.Campaign, m *witn
 			p := v.ForCampaign(campaign.Pair{Record: live.Record, Watch: live.Watch})
 			if bad := c.ExplainWait(p, c.Steps[i], live.Now); bad != nil {
 				step := m.GetSteps()[i]
-				step.Reason, step.Detail, step.Do = string(bad.Reason), bad.Detail, bad.Do
+				step.Reason = string(bad.Reason)
+				step.Detail = bad.Detail
+				step.Do = bad.Do
 			}
 		})
 	}
@@ -252,7 +257,8 @@ func (s *Service) explainWaits(ctx context.Context, c campaign.Campaign, m *witn
 func (s *Service) planCampaign(
 	ctx context.Context, m *witnessv1.CampaignOrder,
 ) (campaign.Campaign, []leader.PairSnapshot, error) {
-	kind, access := campaign.Kind(m.GetKind()), s.accessOf(ctx)
+	kind := campaign.Kind(m.GetKind())
+	access := s.accessOf(ctx)
 	if !access.CoversKind(kind) {
 		return campaign.Campaign{}, nil, s.denyAccess(ctx, "whole hosts")
 	}

@@ -25,12 +25,14 @@ func predictCluster(c leader.ClusterSnapshot, lost pair.Lost) *witnessv1.Predict
 // predictSelectedLoss is predictCluster for a loss that selectors describe. If they name a place, the fate is unknown
 // where it depends on whether a node that has not reported is there.
 func predictSelectedLoss(c leader.ClusterSnapshot, lost pair.Lost, byPlace bool) *witnessv1.Prediction {
-	worst, unplaced := lost, pair.HostID("")
+	worst := lost
+	unplaced := pair.HostID("")
 	worst.Hosts = map[pair.HostID]bool{}
 	for _, m := range c.Members() {
 		worst.Hosts[m.Host] = lost.Hosts[m.Host]
 		if byPlace && c.IsPlaceUnknown(m.Host) {
-			worst.Hosts[m.Host], unplaced = true, m.Host
+			worst.Hosts[m.Host] = true
+			unplaced = m.Host
 		}
 	}
 	p := predictCluster(c, lost)

@@ -138,7 +138,7 @@ func (s *Service) AddClusterNode(
 }
 
 func (s *Service) checkClusterLimit(name string) *pair.Refusal {
-	if r, ok := s.Ledger.FindCluster(name); ok && !r.Removed || s.Ledger.CountClusters() < limits.MaxClusters {
+	if r, ok := s.Ledger.FindCluster(name); (ok && !r.Removed) || s.Ledger.CountClusters() < limits.MaxClusters {
 		return nil
 	}
 	return &pair.Refusal{Reason: apierr.ReasonTooManyClusters, Do: "remove unused clusters, or set up a second witness",

@@ -33,7 +33,9 @@ func (s *Service) ListEvents(
 	if filter.Limit == 0 {
 		filter.Limit = 100
 	}
-	filter.After, filter.Newest, filter.Lasting = req.GetAfter(), req.After == nil, req.GetLasting()
+	filter.After = req.GetAfter()
+	filter.Newest = req.After == nil
+	filter.Lasting = req.GetLasting()
 	filter.Incidents = req.GetIncidents()
 	m := &witnessv1.ListEventsResponse{AsOf: s.asOf(req.GetStale())}
 	for _, e := range s.Ledger.Events(filter) {
@@ -86,7 +88,8 @@ func (s *Service) WatchEvents(
 		return err
 	}
 	oldest, newest := s.eventRange()
-	filter.After, filter.Limit = newest, limits.MaxEvents
+	filter.After = newest
+	filter.Limit = limits.MaxEvents
 	missed := false
 	if req.After != nil {
 		filter.After = req.GetAfter()
@@ -96,7 +99,8 @@ func (s *Service) WatchEvents(
 	first := true
 	return s.pollLedger(stream.Context(), func(refreshed bool) (bool, error) {
 		if refreshed {
-			if leaderless++; s.Group.Leader() != "" {
+			leaderless++
+			if s.Group.Leader() != "" {
 				leaderless = 0
 			} else if time.Duration(leaderless)*refreshInterval > 2*limits.LeaderWaitTimeout {
 				return true, s.Refuse(&pair.Refusal{Reason: apierr.ReasonNoLeader,
@@ -126,7 +130,8 @@ func (s *Service) WatchEvents(
 				}
 				m.Through = max(m.Through, e.Sequence)
 			}
-			filter.After, missed = m.Through, false
+			filter.After = m.Through
+			missed = false
 			if len(m.GetEvents()) > 0 || refreshed || first {
 				if err := sendEvents(stream, m); err != nil {
 					return true, err

@@ -42,7 +42,8 @@ func (s *Service) observeFleet(ctx context.Context) admission.View {
 
 // previewAdmission is the dry run of an operator's request.
 func previewAdmission(v admission.View, live leader.PairSnapshot, wish pair.AdminRequest) admission.Decision {
-	v.Now, v.RunsScript = live.Now, func(host pair.HostID) bool { return slices.Contains(live.Scripted, host) }
+	v.Now = live.Now
+	v.RunsScript = func(host pair.HostID) bool { return slices.Contains(live.Scripted, host) }
 	return admission.Admit(v, campaign.Pair{Record: live.Record, Watch: live.Watch}, admission.Request{Wish: wish})
 }
 

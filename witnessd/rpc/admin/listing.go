@@ -36,7 +36,8 @@ func (s *Service) ListPairs(
 		return nil, err
 	}
 	if req.GetStale() {
-		m, caller := &witnessv1.ListPairsResponse{AsOf: s.asOf(true)}, backend.CallerOf(ctx)
+		m := &witnessv1.ListPairsResponse{AsOf: s.asOf(true)}
+		caller := backend.CallerOf(ctx)
 		records := slices.DeleteFunc(s.Ledger.Pairs(), func(r pair.Record) bool { return !s.CanAccess(caller, r.ID) })
 		m.Pairs, m.NextPageToken = fillPage(p, records, func(r pair.Record) string { return r.Name }, s.stalePairMessage)
 		return m, nil
@@ -80,7 +81,8 @@ func (s *Service) ListClusters(
 		return nil, err
 	}
 	defer done()
-	m, nodes := &witnessv1.ListClustersResponse{AsOf: s.asOf(false)}, s.Nodes()
+	m := &witnessv1.ListClustersResponse{AsOf: s.asOf(false)}
+	nodes := s.Nodes()
 	m.Clusters, m.NextPageToken = fillPage(p, all,
 		func(c leader.ClusterSnapshot) string { return c.Record.Name },
 		func(c leader.ClusterSnapshot) *witnessv1.Cluster { return clusterMessage(c, nodes) })
@@ -119,7 +121,7 @@ func fillPage[T any, M proto.Message](p page, sorted []T, name func(T) string, t
 		m := toMessage(item)
 		if p.size > 0 {
 			bytes += proto.Size(m)
-			if len(list) == int(p.size) || len(list) > 0 && bytes > maxPageBytes {
+			if len(list) == int(p.size) || (len(list) > 0 && bytes > maxPageBytes) {
 				return list, new(pageTokenPrefix + name(sorted[i-1]))
 			}
 		}

@@ -91,14 +91,24 @@ func (s *Service) queryNode(ctx context.Context, n *witnessv1.NodeStatus) *witne
 		n.Insecure = errors.Is(err, backend.ErrNoTLS)
 		return nil
 	}
-	n.Reachable, n.Version, n.Uptime = true, own.GetVersion(), own.GetUptime()
-	n.Sessions, n.AppliedIndex = own.GetSessions(), own.GetAppliedIndex()
-	n.CertificateExpires, n.CertificateTrouble = own.GetCertificateExpires(), own.GetCertificateTrouble()
-	n.Insecure, n.CertificateSuperseded = own.GetInsecure(), own.GetCertificateSuperseded()
-	n.CertificateRenewBy, n.Place = own.GetCertificateRenewBy(), own.GetPlace()
-	n.DiskFree, n.CommitTime = own.GetDiskFree(), own.GetCommitTime()
-	n.CaExpiry, n.Backup, n.MachineNames = own.GetCaExpiry(), own.GetBackup(), own.GetMachineNames()
-	n.WitnessId, n.Participation = own.GetWitnessId(), own.GetParticipation()
+	n.Reachable = true
+	n.Version = own.GetVersion()
+	n.Uptime = own.GetUptime()
+	n.Sessions = own.GetSessions()
+	n.AppliedIndex = own.GetAppliedIndex()
+	n.CertificateExpires = own.GetCertificateExpires()
+	n.CertificateTrouble = own.GetCertificateTrouble()
+	n.Insecure = own.GetInsecure()
+	n.CertificateSuperseded = own.GetCertificateSuperseded()
+	n.CertificateRenewBy = own.GetCertificateRenewBy()
+	n.Place = own.GetPlace()
+	n.DiskFree = own.GetDiskFree()
+	n.CommitTime = own.GetCommitTime()
+	n.CaExpiry = own.GetCaExpiry()
+	n.Backup = own.GetBackup()
+	n.MachineNames = own.GetMachineNames()
+	n.WitnessId = own.GetWitnessId()
+	n.Participation = own.GetParticipation()
 	n.Problems = own.GetProblems()
 	return links
 }
@@ -147,7 +157,8 @@ func (s *Service) reviewLinks(
 		case probe != nil:
 			wg.Go(func() {
 				if own, l, _ := s.askNode(ctx, n.GetId(), probe, peercheck.WaitTimeout+limits.PeerTimeout); own != nil {
-					n.Problems, links[i] = own.GetProblems(), l
+					n.Problems = own.GetProblems()
+					links[i] = l
 				}
 			})
 		}
@@ -167,7 +178,9 @@ func (s *Service) checkClock(ctx context.Context) *pair.Refusal {
 // checkRemoval refuses to remove a sound voter if the quorum would then depend on unreliable ones. Removing a node
 // that is down or unreliable loses nothing.
 func (s *Service) checkRemoval(ctx context.Context, id string) *pair.Refusal {
-	voters, sound, removesSound := 0, 0, false
+	voters := 0
+	sound := 0
+	removesSound := false
 	var unreliable []string
 	for _, n := range s.confirmNodes(ctx, id) {
 		switch {

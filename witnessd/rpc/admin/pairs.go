@@ -47,7 +47,8 @@ func (s *Service) submitChange(
 	a := leader.AdminRequest{Pair: req.GetPair(), Revision: pair.Revision(req.GetExpectedRevision()), Wish: wish,
 		Limits: backend.CallerOf(ctx).Identity.Labels}
 	if read.ID != "" {
-		a.Pair, a.Revision = string(read.ID), read.Revision
+		a.Pair = string(read.ID)
+		a.Revision = read.Revision
 	}
 	if m, ok := req.(interface{ GetExpectedEpoch() uint64 }); ok {
 		a.Epoch = pair.Epoch(m.GetExpectedEpoch())
@@ -200,7 +201,8 @@ func (s *Service) ExplainPair(
 	}
 	live.Nodes = s.Nodes()
 	m := &witnessv1.ExplainPairResponse{Pair: s.addArrivals(ctx, s.pairMessage(live, s.asOf(false)))}
-	m.Pair.Scheduled, m.ModeChange = s.findScheduled(live.Record.ID), convert.FromModeChange(live)
+	m.Pair.Scheduled = s.findScheduled(live.Record.ID)
+	m.ModeChange = convert.FromModeChange(live)
 	for _, v := range pair.Explain(live.Record, live.Watch, live.Now) {
 		v = v.WithQuorum(live.Record, live.Watch, live.Now, live.Nodes)
 		m.Verdicts = append(m.Verdicts, convert.FromVerdict(s.explainAdmission(ctx, live, v)))
@@ -312,7 +314,8 @@ const maxUpdateAttempts = 5
 func (s *Service) updateRecord(
 	ctx context.Context, req changeRequest, decide func(pair.Record) (pair.Body, *pair.Refusal),
 ) (*witnessv1.Pair, error) {
-	name, expected := req.GetPair(), pair.Revision(req.GetExpectedRevision())
+	name := req.GetPair()
+	expected := pair.Revision(req.GetExpectedRevision())
 	for range maxUpdateAttempts {
 		live, err := s.readPair(ctx, name)
 		if err != nil {

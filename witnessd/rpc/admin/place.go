@@ -51,7 +51,8 @@ func sharedPlaces(nodes []*witnessv1.NodeStatus) []*witnessv1.SharedPlace {
 // checkSiteQuorum refuses site failover unless the witness survives the loss of each site that takes part in it.
 // Without a quorum, the loss of the primary's site promotes no host, and that of the standby's stops the primary.
 func checkSiteQuorum(r pair.Record, nodes []*witnessv1.NodeStatus) *pair.Refusal {
-	voters, bySite := 0, map[string]int{}
+	voters := 0
+	bySite := map[string]int{}
 	for _, n := range nodes {
 		site := convert.ToPlace(n.GetPlace()).Site()
 		switch {

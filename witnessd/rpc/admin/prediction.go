@@ -31,7 +31,8 @@ func (s *Service) ListPredictions(
 		return nil, err
 	}
 	clusterHosts := clusterMembers(clusters)
-	nodes, view := s.toNodes(s.confirmNodes(ctx, "")), s.observeFleet(ctx)
+	nodes := s.toNodes(s.confirmNodes(ctx, ""))
+	view := s.observeFleet(ctx)
 	byPlace := planner.SelectsPlace(view, req.GetLost())
 	nodePlaces := make(map[string][]string, len(nodes))
 	var named []string
@@ -65,7 +66,9 @@ func (s *Service) ListPredictions(
 		members = append(members, l.Members(live.Record)...)
 	}
 	loss := pair.LoseNodes(nodes, named, members)
-	m.Nodes, m.VotersLeft, m.VotersNeeded = loss.Nodes, uint32(loss.Left), uint32(loss.Needed)
+	m.Nodes = loss.Nodes
+	m.VotersLeft = uint32(loss.Left)
+	m.VotersNeeded = uint32(loss.Needed)
 	l.Leader, l.Witness = loss.Leader, loss.QuorumLost()
 	for _, live := range all {
 		p := convert.FromPrediction(live.Record, pair.Predict(live.Record, live.Watch, live.Now, l))
@@ -116,7 +119,7 @@ func isParticipating(n *witnessv1.NodeStatus) bool {
 	if n.GetParticipation() != witnessv1.Participation_PARTICIPATION_UNSPECIFIED {
 		return n.GetParticipation() == witnessv1.Participation_PARTICIPATION_ACTIVE
 	}
-	return n.GetLeader() || n.GetLastContact() != nil && n.GetLastContact().AsDuration() < nodeContactTimeout
+	return n.GetLeader() || (n.GetLastContact() != nil && n.GetLastContact().AsDuration() < nodeContactTimeout)
 }
 
 // Nodes returns the nodes as the leader knows them from Raft. It makes no calls, so the arbiter may wait for it.

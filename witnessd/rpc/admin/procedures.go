@@ -30,7 +30,8 @@ func (s *Service) GetProcedure(
 func (s *Service) WatchProcedure(
 	req *witnessv1.WatchProcedureRequest, stream grpc.ServerStreamingServer[witnessv1.WatchProcedureResponse],
 ) error {
-	step, waits := witnessv1.ProcedureStep(-1), ""
+	step := witnessv1.ProcedureStep(-1)
+	waits := ""
 	return s.pollLedger(stream.Context(), func(bool) (bool, error) {
 		state, err := s.readProcedure(stream.Context(), req.GetProcedure())
 		if err != nil {
@@ -40,7 +41,8 @@ func (s *Service) WatchProcedure(
 		if !finished && state.GetProcedure().GetStep() == step && state.GetWaitsFor() == waits {
 			return false, nil
 		}
-		step, waits = state.GetProcedure().GetStep(), state.GetWaitsFor()
+		step = state.GetProcedure().GetStep()
+		waits = state.GetWaitsFor()
 		return finished, stream.Send(&witnessv1.WatchProcedureResponse{State: state})
 	})
 }
@@ -106,7 +108,7 @@ func (s *Service) readProcedure(ctx context.Context, id string) (*witnessv1.Proc
 // procedureOf finds the pair of a procedure, and the event of its end if there is one.
 func (s *Service) procedureOf(id string) (record pair.Record, ended ledger.Event) {
 	for r := range s.Ledger.All() {
-		if r.Procedure != nil && r.Procedure.ID == id || r.Last != nil && r.Last.Procedure.ID == id {
+		if (r.Procedure != nil && r.Procedure.ID == id) || (r.Last != nil && r.Last.Procedure.ID == id) {
 			return r, ended
 		}
 	}

@@ -55,7 +55,8 @@ func (s *Service) ExplainPromotion(
 	if err != nil {
 		return nil, err
 	}
-	r, target := live.Record, pair.HostID(req.GetTarget())
+	r := live.Record
+	target := pair.HostID(req.GetTarget())
 	if _, exists := r.Host(target); !exists && target != "" {
 		return nil, s.Refuse(&pair.Refusal{Reason: pair.ReasonBadSpec, Do: "see witnessctl pair show " + r.Name,
 			Detail: fmt.Sprintf("%q is not a host of pair %s", target, r.Name)}, r.Name)

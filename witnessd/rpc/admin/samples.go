@@ -40,7 +40,8 @@ func (s *Service) ListSamples(
 // TakeSamples samples all pairs, if a round is due. It fails if this node is not the leader.
 func (s *Service) TakeSamples(ctx context.Context) error {
 	now := samples.BucketAt(time.UnixMilli(s.Wall()))
-	if s.samples.DropAfter(now); !s.samples.IsDue(now) {
+	s.samples.DropAfter(now)
+	if !s.samples.IsDue(now) {
 		return nil
 	}
 	all, err := s.readPairs(ctx, "")
@@ -52,7 +53,8 @@ func (s *Service) TakeSamples(ctx context.Context) error {
 		return err
 	}
 	defer done()
-	round, asOf := &witnessv1.SampleRound{At: timestamppb.New(now.Start())}, s.asOf(false)
+	round := &witnessv1.SampleRound{At: timestamppb.New(now.Start())}
+	asOf := s.asOf(false)
 	for i := range all {
 		round.Pairs = append(round.Pairs, samples.Measure(s.pairState(all[i], asOf)))
 	}
@@ -62,7 +64,8 @@ func (s *Service) TakeSamples(ctx context.Context) error {
 
 // CopySamples fetches the next rounds from the leader, if a round is due.
 func (s *Service) CopySamples(ctx context.Context) error {
-	newest, leader := s.samples.Newest(), s.Group.Leader()
+	newest := s.samples.Newest()
+	leader := s.Group.Leader()
 	if leader == "" || leader == s.NodeID || !s.samples.IsDue(samples.BucketAt(time.UnixMilli(s.Wall()))) {
 		return nil
 	}

@@ -57,7 +57,8 @@ func (s *Service) WatchPairs(
 	var nextChanges, nextFull time.Duration // by the node's uptime
 	return s.pollLedger(ctx, func(refreshed bool) (bool, error) {
 		if name == "" {
-			now, interval := s.Uptime(), s.agents.ReportInterval()
+			now := s.Uptime()
+			interval := s.agents.ReportInterval()
 			if now < nextChanges {
 				return false, s.sendKeepalive(stream, refreshed)
 			}
@@ -145,7 +146,8 @@ func sendView(
 ) error {
 	for rest := view.Pairs; ; {
 		n := countFitting(rest[:min(len(rest), limits.PairsPerMessage)])
-		view.Pairs, rest = rest[:n], rest[n:]
+		view.Pairs = rest[:n]
+		rest = rest[n:]
 		view.Complete = len(rest) == 0
 		if err := stream.Send(view); err != nil || view.Complete {
 			return err

@@ -39,7 +39,7 @@ func (s *Service) GetStatus(
 		Node: s.NodeID, Leader: leader, Term: st.Term, CommitIndex: st.Committed,
 		AppliedIndex: s.Ledger.AppliedIndex(), Generation: s.Ledger.Generation(),
 		Pairs: s.countPairs(ctx), At: convert.Timestamp(s.Wall()),
-		Ready: term != nil || leader != "" && leader != s.NodeID,
+		Ready: term != nil || (leader != "" && leader != s.NodeID),
 	}
 	if n := len(s.visibleClusterRecords(ctx)); n > 0 {
 		m.Clusters = new(uint32(n))
@@ -92,17 +92,20 @@ func (s *Service) listMembers(st backend.Status) []*witnessv1.NodeStatus {
 	}
 	for _, n := range s.AdvertisedNodes(st) {
 		m := of(n.ID)
-		m.RaftAddress, m.ApiAddress = n.RaftAddress, n.APIAddress
+		m.RaftAddress = n.RaftAddress
+		m.ApiAddress = n.APIAddress
 	}
 	for _, member := range st.Members {
 		m := of(member.ID)
-		m.RaftAddress, m.Voter = member.RaftAddress, member.Voter
+		m.RaftAddress = member.RaftAddress
+		m.Voter = member.Voter
 		if member.Heard >= 0 {
 			m.LastContact = durationpb.New(member.Heard)
 		}
 	}
 	self := of(s.NodeID)
-	self.Reachable, self.Version = true, s.Version
+	self.Reachable = true
+	self.Version = s.Version
 	self.Uptime, self.Sessions = durationpb.New(s.Uptime()), uint32(s.agents.Sessions())
 	self.AppliedIndex = s.Ledger.AppliedIndex()
 	if k := s.Identity; k != nil {

@@ -60,7 +60,8 @@ func (r *receiver) routeHeartbeat(m *witnessv1.Heartbeat) error {
 	r.session.needsLease.Store(hb.NeedsLease)
 	if now := r.sessions.currentRoute(); now != r.route {
 		r.leaveRoute()
-		r.route, r.upstream = now, nil
+		r.route = now
+		r.upstream = nil
 	}
 	if r.route == nil {
 		return nil // no leader: the heartbeat goes unanswered
@@ -84,7 +85,8 @@ func keepCommitWaits(reports, previous []*witnessv1.PairReport) {
 
 // expandShort restores a short heartbeat, in which an agent of an earlier release sends only what has changed.
 func (r *receiver) expandShort(m *witnessv1.Heartbeat) *pair.Refusal {
-	pulses, reports := m.GetSame(), r.lastFull.GetPairs()
+	pulses := m.GetSame()
+	reports := r.lastFull.GetPairs()
 	if len(pulses) == 0 {
 		keepCommitWaits(m.GetPairs(), reports)
 		r.lastFull = m
@@ -109,7 +111,8 @@ func (r *receiver) leaveRoute() {
 // enforceQuotas ends the session of a host that sends too many heartbeats, and delays a host that sends too many
 // bytes. During the delay the agent keeps only its newest heartbeat.
 func (r *receiver) enforceQuotas(m *witnessv1.Heartbeat) error {
-	host, now := string(r.session.agent.Host), r.Uptime()
+	host := string(r.session.agent.Host)
+	now := r.Uptime()
 	if !r.heartbeats.Allow(host, now) {
 		return &pair.Refusal{Reason: apierr.ReasonTooManyHeartbeats, Do: "see the agent's log",
 			Detail: fmt.Sprintf("host %s sends more than %.0f heartbeats a second", host, r.heartbeats.PerSecond)}

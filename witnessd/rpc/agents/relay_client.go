@@ -112,7 +112,9 @@ func (r *relay) takeBatch() (batch []*witnessv1.RelayedRequest) {
 		if s.left {
 			add().Message = &witnessv1.RelayedRequest_End{End: &witnessv1.SessionEnd{}}
 		}
-		s.element, s.begun, s.latest = nil, true, nil
+		s.element = nil
+		s.begun = true
+		s.latest = nil
 	}
 	return batch
 }
@@ -182,7 +184,8 @@ func (r *relay) dispatchResponse(m *witnessv1.RelayedResponse) {
 
 // sendBatches sends messages in batches of about limits.BatchBytes, and stops at the first error.
 func sendBatches[M proto.Message](all []M, send func([]M) error) error {
-	start, size := 0, 0
+	start := 0
+	size := 0
 	for i, m := range all {
 		size += proto.Size(m)
 		if size < limits.BatchBytes && i < len(all)-1 {
@@ -191,7 +194,8 @@ func sendBatches[M proto.Message](all []M, send func([]M) error) error {
 		if err := send(all[start : i+1]); err != nil {
 			return err
 		}
-		start, size = i+1, 0
+		start = i + 1
+		size = 0
 	}
 	return nil
 }

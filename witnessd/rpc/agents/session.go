@@ -74,7 +74,8 @@ func (s *session) updateOutbox(add func(*outbox)) {
 func (s *session) takeOutbox() (m outbox) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m, s.outbox = s.outbox, outbox{}
+	m = s.outbox
+	s.outbox = outbox{}
 	return m
 }
 

@@ -52,7 +52,8 @@ func (b *Backend) Refuse(r *pair.Refusal, name string) error {
 	if why := apierr.RejectionLabel(r.Reason); why != "" {
 		b.CountRejection(why)
 	}
-	r, name = limits.TruncateRefusal(r), limits.Truncate(name, limits.IDBytes)
+	r = limits.TruncateRefusal(r)
+	name = limits.Truncate(name, limits.IDBytes)
 	info := &errdetails.ErrorInfo{
 		Reason: string(r.Reason), Domain: apierr.Domain, Metadata: map[string]string{"node": b.NodeID},
 	}

@@ -72,7 +72,8 @@ func ToHeartbeat(m *witnessv1.Heartbeat) (leader.Heartbeat, *pair.Refusal) {
 		hb.NeedsLease = hb.NeedsLease || needsLease(p)
 	}
 	if m.GetCluster() != nil {
-		hb.Cluster, hb.NeedsLease = toClusterReport(m.GetCluster()), true
+		hb.Cluster = toClusterReport(m.GetCluster())
+		hb.NeedsLease = true
 	}
 	return hb, nil
 }
@@ -81,7 +82,7 @@ func ToHeartbeat(m *witnessv1.Heartbeat) (leader.Heartbeat, *pair.Refusal) {
 // lease, or frees it from its site lease (rule R23).
 func needsLease(r *witnessv1.PairReport) bool {
 	return r.GetSiteRequest() == witnessv1.SiteRequest_SITE_REQUEST_DISARM ||
-		r.GetAskLease() && r.GetServesFor().AsDuration() >= 0 && (r.GetUrgent() || !r.GetHearsPartner())
+		(r.GetAskLease() && r.GetServesFor().AsDuration() >= 0 && (r.GetUrgent() || !r.GetHearsPartner()))
 }
 
 // DisplayReport returns a host's report for display. It uses the original message, so new fields pass through the
@@ -91,7 +92,7 @@ func DisplayReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
 	needsEditing := len(report.GetHooks()) > 0 || len(report.GetRisks().GetWarnings()) > 0 ||
 		report.GetSettingsCheck() != nil
 	switch {
-	case report == nil || report.GetPair() == string(id) && !needsEditing:
+	case report == nil || (report.GetPair() == string(id) && !needsEditing):
 		return report
 	case report.GetPair() == string(id) || report.GetPair() == "":
 		report = proto.CloneOf(report)
@@ -104,7 +105,9 @@ func DisplayReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
 	for _, w := range report.GetRisks().GetWarnings() {
 		addWarning(report.GetEngine(), w)
 	}
-	report.Pair, report.Hooks, report.Risks = string(id), nil, nil
+	report.Pair = string(id)
+	report.Hooks = nil
+	report.Risks = nil
 	fillZeroDurations(report)
 	return report
 }
@@ -342,10 +345,14 @@ func fromPairAnswer(host pair.HostID, p leader.PairAnswer) *witnessv1.PairAnswer
 		return m // the record cannot be trusted yet, so none of it is sent (rule R15)
 	}
 	m.Stage = witnessv1.Stage(r.Stage)
-	m.Revision, m.Epoch = uint64(r.Revision), uint64(r.Epoch)
-	m.Primary, m.Mirror = string(r.Primary), string(r.Mirror)
-	m.Right, m.Mode = witnessv1.Right(r.Right), witnessv1.Mode(r.Mode)
-	m.Policy, m.LongestLease = fromPolicy(r.Policy), durationpb.New(r.LongestLease)
+	m.Revision = uint64(r.Revision)
+	m.Epoch = uint64(r.Epoch)
+	m.Primary = string(r.Primary)
+	m.Mirror = string(r.Mirror)
+	m.Right = witnessv1.Right(r.Right)
+	m.Mode = witnessv1.Mode(r.Mode)
+	m.Policy = fromPolicy(r.Policy)
+	m.LongestLease = durationpb.New(r.LongestLease)
 	// An older agent would discard the whole answer over a kind of procedure that it does not know.
 	if q := r.Procedure; q != nil && q.Kind <= pair.KindSiteFailover && q.Kind != pair.KindRestart {
 		m.Procedure = FromProcedure(q)
@@ -358,12 +365,17 @@ func fromPairAnswer(host pair.HostID, p leader.PairAnswer) *witnessv1.PairAnswer
 	if r.Shared != nil && r.Shared.Revision != p.Shared {
 		m.Shared = fromShared(r)
 	}
-	m.Partner, m.PartnerIncarnation, m.Challenge = fromMember(partner), p.PartnerIncarnation, uint64(p.Challenge)
+	m.Partner = fromMember(partner)
+	m.PartnerIncarnation = p.PartnerIncarnation
+	m.Challenge = uint64(p.Challenge)
 	m.Hosts = fromAllHosts(&r)
-	m.SiteStandby, m.SiteArmed = string(cmp.Or(r.SiteStandby, p.SiteCandidate)), r.SiteStandby != ""
+	m.SiteStandby = string(cmp.Or(r.SiteStandby, p.SiteCandidate))
+	m.SiteArmed = r.SiteStandby != ""
 	m.Lease = durationpb.New(p.Lease)
-	m.Released, m.Marks = uint64(p.Released), wire.FromMarks(p.Marks)
-	m.HooksRecorded, m.MirrorDrained = p.HooksRecorded, p.MirrorDrained
+	m.Released = uint64(p.Released)
+	m.Marks = wire.FromMarks(p.Marks)
+	m.HooksRecorded = p.HooksRecorded
+	m.MirrorDrained = p.MirrorDrained
 	if p.Run != (leader.ProgramOrder{}) {
 		m.Run = &witnessv1.ProgramOrder{Campaign: p.Run.Campaign, Program: p.Run.Program}
 	}

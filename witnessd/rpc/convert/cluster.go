@@ -55,7 +55,9 @@ func toClusterReport(m *witnessv1.ClusterReport) *leader.ClusterReport {
 
 func fromClusterAnswer(a *leader.ClusterAnswer) *witnessv1.ClusterAnswer {
 	m := wire.EncodeVoteAnswer(a.Answer)
-	m.Name, m.Reason, m.Partner = a.Name, string(a.Reason), string(a.Partner)
+	m.Name = a.Name
+	m.Reason = string(a.Reason)
+	m.Partner = string(a.Partner)
 	if report, ok := a.PartnerReport.(*witnessv1.ClusterReport); ok {
 		m.PartnerReport = proto.CloneOf(report)
 		m.PartnerReport.Warnings = nil
@@ -97,7 +99,8 @@ func FromClusterRecord(r cluster.Record) *witnessv1.Cluster {
 // FromCluster converts a cluster's record together with its nodes' latest reports and their agents' warnings. more
 // holds the warnings that depend on something outside the cluster.
 func FromCluster(c leader.ClusterSnapshot, more []cluster.Warning) *witnessv1.Cluster {
-	m, status := FromClusterRecord(c.Record), c.Watch.Status(c.Record, c.Now)
+	m := FromClusterRecord(c.Record)
+	status := c.Watch.Status(c.Record, c.Now)
 	for _, n := range m.GetNodes() {
 		i := c.Record.Index(pair.HostID(n.GetHost()))
 		addNodeStatus(n, status.Nodes[i], c.Hosts[i])
@@ -124,10 +127,14 @@ func FromCluster(c leader.ClusterSnapshot, more []cluster.Warning) *witnessv1.Cl
 func addNodeStatus(m *witnessv1.ClusterNode, status cluster.NodeStatus, host leader.ClusterHost) {
 	m.Reporting = status.Reporting
 	if why := status.Why; why != nil {
-		m.Reason, m.Detail, m.Remedy = string(why.Reason), why.Detail, why.Do
+		m.Reason = string(why.Reason)
+		m.Detail = why.Detail
+		m.Remedy = why.Do
 	}
 	if report, ok := host.Shown.(*witnessv1.ClusterReport); ok {
-		m.Report, m.Age = proto.CloneOf(report), durationpb.New(status.Age) // other calls share the original
+		// Other calls share the original.
+		m.Report = proto.CloneOf(report)
+		m.Age = durationpb.New(status.Age)
 		normalizeWarningList(m.GetReport().GetWarnings(), m.GetHost())
 	}
 }
@@ -137,7 +144,8 @@ func fromClusterWarning(w cluster.Warning) *witnessv1.Warning {
 		Code: w.Code, Severity: witnessv1.Severity_SEVERITY_WARNING, Host: string(w.Host), Text: w.Text, Remedy: w.Remedy,
 	}
 	if w.NotReady {
-		m.NotReady, m.Severity = true, witnessv1.Severity_SEVERITY_CRITICAL
+		m.NotReady = true
+		m.Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	}
 	return m
 }

@@ -31,7 +31,9 @@ func fromCondition(c pair.Condition) *witnessv1.Condition {
 func FromModeChange(l leader.PairSnapshot) *witnessv1.Precondition {
 	m := &witnessv1.Precondition{Name: "mode can be changed", Ok: true}
 	if bad := pair.CheckModeChange(l.Record, l.Watch, l.Now); bad != nil {
-		m.Ok, m.Reason, m.Detail = false, string(bad.Reason), bad.Detail
+		m.Ok = false
+		m.Reason = string(bad.Reason)
+		m.Detail = bad.Detail
 	}
 	return m
 }

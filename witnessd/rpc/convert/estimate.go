@@ -26,10 +26,12 @@ func fromCost(c *pair.Cost) *witnessv1.Cost {
 		LossMore: c.LossMore, Log: c.Log,
 	}
 	if c.Former != "" {
-		m.Former, m.Examined = new(string(c.Former)), new(c.Examined)
+		m.Former = new(string(c.Former))
+		m.Examined = new(c.Examined)
 	}
 	if c.Discarded != "" {
-		m.Discarded, m.OnlyUnlogged = new(c.Discarded), new(c.OnlyUnlogged)
+		m.Discarded = new(c.Discarded)
+		m.OnlyUnlogged = new(c.OnlyUnlogged)
 	}
 	return m
 }
@@ -41,7 +43,8 @@ func FromPrediction(r pair.Record, p pair.Prediction) *witnessv1.Prediction {
 	case pair.FateServes:
 		m.Host = string(r.Primary)
 	case pair.FateMoves:
-		m.Host, m.Outage = string(cmp.Or(p.To, r.Mirror)), durationpb.New(p.Outage)
+		m.Host = string(cmp.Or(p.To, r.Mirror))
+		m.Outage = durationpb.New(p.Outage)
 	case pair.FateDown, pair.FateUnknown:
 	}
 	return m

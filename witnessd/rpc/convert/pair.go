@@ -53,7 +53,8 @@ func fromPolicy(p pair.Policy) *witnessv1.Policy {
 		m.DisposableTables = new(p.DisposableTables)
 	}
 	if p.Preference.Host != "" {
-		m.PreferredPrimary, m.FailbackWindow = new(string(p.Preference.Host)), new(p.Preference.Window)
+		m.PreferredPrimary = new(string(p.Preference.Host))
+		m.FailbackWindow = new(p.Preference.Window)
 	}
 	return m
 }
@@ -70,8 +71,13 @@ func ToPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal
 			return p, &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "choose a profile: " + timing.ProfileNames,
 				Detail: fmt.Sprintf("there is no timing profile %q", limits.TruncateText(name))}
 		}
-		p.Targets, p.Drills, p.Protection, p.Preference = base.Targets, base.Drills, base.Protection, base.Preference
-		p.Sites, p.Health, p.DisposableTables = base.Sites, base.Health, base.DisposableTables
+		p.Targets = base.Targets
+		p.Drills = base.Drills
+		p.Protection = base.Protection
+		p.Preference = base.Preference
+		p.Sites = base.Sites
+		p.Health = base.Health
+		p.DisposableTables = base.DisposableTables
 	}
 	if m != nil && m.Strict != nil {
 		p.Strict = m.GetStrict()
@@ -252,7 +258,8 @@ func FromLive(l leader.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	}
 	m.LeaseLeft = durationpb.New(max(0, l.Watch.LeaseUntil.Sub(l.Now)))
 	blocked := condition.Blocked
-	if m.FailoverReady = blocked == nil; blocked != nil {
+	m.FailoverReady = blocked == nil
+	if blocked != nil {
 		m.FailoverBlocked = fromPrecondition(*blocked)
 	}
 	if bad := l.LeaveSickBlocked; bad != nil {

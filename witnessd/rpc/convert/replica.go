@@ -93,7 +93,8 @@ func addReplicaState(m *witnessv1.ReplicaState, l leader.PairSnapshot) {
 	if l.Record.Stage != pair.StageReady {
 		return
 	}
-	if m.Usable = pair.ReplicaUsable(l.Record, l.Watch, host, l.Now); !m.GetUsable() {
+	m.Usable = pair.ReplicaUsable(l.Record, l.Watch, host, l.Now)
+	if !m.GetUsable() {
 		m.Blocked = firstBlocker(pair.ReplicaVerdict(l.Record, l.Watch, host, l.Now))
 	}
 	report, _, _ := l.Watch.SeenOf(l.Record, host, l.Now)
@@ -109,9 +110,11 @@ func addReplicaState(m *witnessv1.ReplicaState, l leader.PairSnapshot) {
 
 // addProtection adds the state of a ready pair's strict commits, spares and site failover.
 func addProtection(m *witnessv1.Pair, l leader.PairSnapshot) {
-	r, w := l.Record, l.Watch
+	r := l.Record
+	w := l.Watch
 	m.CommitsWait = r.Policy.Strict && w.Host(&r, r.Primary, l.Now).Current().CommitsWait // also beside a second writer
-	if m.NextSpare = string(pair.PredictSpare(r, w, l.Now, l.Nodes)); m.GetNextSpare() != "" {
+	m.NextSpare = string(pair.PredictSpare(r, w, l.Now, l.Nodes))
+	if m.GetNextSpare() != "" {
 		if w.IsSpareTimerRunning(&r, l.Now) {
 			m.SpareIn = durationpb.New(max(0, w.SpareDue(r).Sub(l.Now)))
 		}

@@ -135,6 +135,7 @@ func addWarning(e *witnessv1.EngineState, w *witnessv1.Warning) {
 	e.Warnings = slices.Insert(e.Warnings, 0, w)
 	sortWarnings(e.GetWarnings())
 	if w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE {
-		e.Warning, e.OnlyKept = strings.TrimSuffix(w.GetText()+"; "+e.GetWarning(), "; "), false
+		e.Warning = strings.TrimSuffix(w.GetText()+"; "+e.GetWarning(), "; ")
+		e.OnlyKept = false
 	}
 }

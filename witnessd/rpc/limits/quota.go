@@ -37,7 +37,8 @@ func (q *Quota) Allow(who string, now time.Duration) bool {
 func (q *Quota) Reserve(who string, cost int, now time.Duration) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	b, at := q.bucketLocked(who, now), limiterTime(now)
+	b := q.bucketLocked(who, now)
+	at := limiterTime(now)
 	return b.ReserveN(at, min(cost, q.Burst, q.Burst+int(b.TokensAt(at)))).DelayFrom(at)
 }
 
@@ -93,7 +94,8 @@ func (c *Counter) Acquire(who string, most int) bool {
 func (c *Counter) Release(who string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.byKey[who]--; c.byKey[who] <= 0 {
+	c.byKey[who]--
+	if c.byKey[who] <= 0 {
 		delete(c.byKey, who)
 	}
 }

@@ -111,7 +111,10 @@ func (s *server) status() Status {
 	st := Status{PID: os.Getpid(), Listen: s.Listen, Data: DataEmpty, Primary: s.primary, Held: s.held,
 		Mirror: s.mirrorOffsetLocked(), Upstream: s.upstream, Saved: s.saved}
 	if s.log != nil {
-		st.Data, st.System, st.Timeline, st.End = DataPresent, s.log.system, s.log.timeline, s.log.end
+		st.Data = DataPresent
+		st.System = s.log.system
+		st.Timeline = s.log.timeline
+		st.End = s.log.end
 		st.Unapplied = st.End - s.visibleLogLocked().end
 	} else if _, err := os.Stat(filepath.Join(s.Dir, copyFile)); err == nil {
 		st.Data = DataIncomplete
@@ -129,7 +132,10 @@ func (s *server) executeOrder(ctx context.Context, o Order) error {
 	case Promote:
 		return s.promote(o)
 	case Hold:
-		return s.asPrimary(func() { s.held, s.receiver = true, o.Receiver })
+		return s.asPrimary(func() {
+			s.held = true
+			s.receiver = o.Receiver
+		})
 	case Release:
 		return s.asPrimary(func() { s.held = false })
 	case Follow:
@@ -139,7 +145,11 @@ func (s *server) executeOrder(ctx context.Context, o Order) error {
 		return nil
 	case Drain:
 		var end int64
-		err := s.asPrimary(func() { s.drains, s.receiver, end = true, o.Receiver, s.log.end })
+		err := s.asPrimary(func() {
+			s.drains = true
+			s.receiver = o.Receiver
+			end = s.log.end
+		})
 		if err != nil {
 			return err
 		}
@@ -172,7 +182,8 @@ func (s *server) promote(o Order) error {
 			err = errors.New("the data is missing or incomplete")
 			return
 		}
-		s.held, s.receiver = !s.primary || !o.KeepReleased, o.Receiver
+		s.held = !s.primary || !o.KeepReleased
+		s.receiver = o.Receiver
 		if !s.primary {
 			err = s.writeLogLocked(s.log, []byte(linePromote+"\n"))
 			s.primary = err == nil

@@ -165,7 +165,10 @@ func Inspect(dir string) (Status, error) {
 			if err != nil {
 				return st, err
 			}
-			st.Data, st.System, st.Timeline, st.End = DataPresent, c.system, c.timeline, c.end
+			st.Data = DataPresent
+			st.System = c.system
+			st.Timeline = c.timeline
+			st.End = c.end
 			return st, c.file.Close()
 		case name == copyFile:
 			st.Data = DataIncomplete

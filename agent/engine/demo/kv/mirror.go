@@ -40,7 +40,9 @@ func (s *server) serveMirror(conn net.Conn, lines *bufio.Scanner, hello string, 
 		return fmt.Errorf("invalid mirror handshake %q: %w", hello, err)
 	}
 	s.mu.Lock()
-	log, primary, end := s.log, s.primary, int64(0)
+	log := s.log
+	primary := s.primary
+	end := int64(0)
 	if primary {
 		end = log.end
 	}
@@ -129,7 +131,8 @@ func (s *server) followUpstream(ctx context.Context, o Order) {
 	for ctx.Err() == nil {
 		err := s.connectUpstream(ctx, o, &fullCopy)
 		s.updateState(func() {
-			if s.upstream.Follows = false; err != nil {
+			s.upstream.Follows = false
+			if err != nil {
 				s.upstream.Why = err.Error()
 			}
 		})
@@ -219,7 +222,8 @@ func sendHello(conn net.Conn, o Order, log *changeLog) error {
 // beginCopy removes or renames the log before a full copy. The server has no data until the copy is complete,
 // even after a crash.
 func (s *server) beginCopy(keep bool) (*changeLog, error) {
-	path, old := filepath.Join(s.Dir, copyFile), filepath.Join(s.Dir, logFile)
+	path := filepath.Join(s.Dir, copyFile)
+	old := filepath.Join(s.Dir, logFile)
 	log, err := openLog(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return nil, err
@@ -228,7 +232,8 @@ func (s *server) beginCopy(keep bool) (*changeLog, error) {
 		if s.log == nil {
 			return
 		}
-		timeline, end := s.log.timeline, s.log.end
+		timeline := s.log.timeline
+		end := s.log.end
 		err = s.log.file.Close()
 		s.log = nil
 		if keep {
@@ -252,7 +257,8 @@ func (s *server) finishCopyLocked(log *changeLog) error {
 	if err == nil && s.aside != "" {
 		s.saved, err = compareLogs(s.aside, path)
 	}
-	s.log, s.aside = log, ""
+	s.log = log
+	s.aside = ""
 	return err
 }
 
@@ -270,7 +276,9 @@ func (s *server) receiveLog(conn net.Conn, in io.Reader, log *changeLog, total i
 			if err == nil && s.log == nil && log.end >= total {
 				err = s.finishCopyLocked(log)
 			}
-			s.upstream.Done, s.upstream.Total, s.upstream.Follows = log.end, total, s.log != nil && log.end >= total
+			s.upstream.Done = log.end
+			s.upstream.Total = total
+			s.upstream.Follows = s.log != nil && log.end >= total
 		})
 		if err != nil {
 			return err

@@ -67,7 +67,8 @@ func Run(ctx context.Context, o Options) error {
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	defer s.cancel(nil)
 	if st.Data == DataPresent {
-		if s.log, err = openLog(filepath.Join(o.Dir, logFile), os.O_RDWR); err != nil {
+		s.log, err = openLog(filepath.Join(o.Dir, logFile), os.O_RDWR)
+		if err != nil {
 			return err
 		}
 	}
@@ -113,7 +114,8 @@ func (s *server) updateState(do func()) {
 func (s *server) waitUntil(ctx context.Context, ok func() bool) error {
 	for {
 		s.mu.Lock()
-		done, changed := ok(), s.changed
+		done := ok()
+		changed := s.changed
 		s.mu.Unlock()
 		if done {
 			return nil
@@ -140,7 +142,8 @@ var errReadOnly = errors.New("readonly this is no primary that takes writes")
 
 // setKey returns once the change is committed.
 func (s *server) setKey(key, value string) error {
-	end, err := int64(0), errReadOnly
+	end := int64(0)
+	err := errReadOnly
 	s.updateState(func() {
 		if s.primary && !s.drains {
 			lines := lineSet + " " + key + " " + value + "\n"

@@ -18,7 +18,8 @@ func Accept(ctx context.Context, listener net.Listener, config *tls.Config, secr
 		conn   *tls.Conn
 		header Header
 	}
-	found, slots := make(chan stream), make(chan struct{}, maxHandshakes)
+	found := make(chan stream)
+	slots := make(chan struct{}, maxHandshakes)
 	examine := func(conn *tls.Conn) {
 		defer func() { <-slots }()
 		if header, err := readHeader(ctx, conn, secret); err == nil {

@@ -153,7 +153,8 @@ const throttleInterval = 2 * time.Millisecond
 // Send copies a stream in frames, limited to rate bytes per second unless rate is 0.
 func Send(ctx context.Context, to io.Writer, from io.Reader, rate int64) error {
 	buffer := make([]byte, 256<<10)
-	began, done := clock.Now(), int64(0)
+	began := clock.Now()
+	done := int64(0)
 	for {
 		n, err := io.ReadAtLeast(from, buffer, 1)
 		if errors.Is(err, io.EOF) {

@@ -46,9 +46,12 @@ func (a *AppliedFiles) Update(closed []RelayFile, received, applied Position) in
 	}
 	switch {
 	case a.proved == a.candidate || !slices.Contains(closed, a.candidate):
-		a.candidate, a.received, a.complete = closed[len(closed)-1], received, false
+		a.candidate = closed[len(closed)-1]
+		a.received = received
+		a.complete = false
 	case !a.complete && received.AheadOf(a.received) > 0:
-		a.received, a.complete = received, true
+		a.received = received
+		a.complete = true
 	}
 	return slices.Index(closed, a.proved) + 1
 }

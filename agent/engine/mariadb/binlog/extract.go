@@ -78,7 +78,8 @@ func (x *extraction) copyFile(index int, name string) error {
 		if err != nil {
 			return ignoreEOF(err)
 		}
-		kind, length := head[4], int64(binary.LittleEndian.Uint32(head[9:]))
+		kind := head[4]
+		length := int64(binary.LittleEndian.Uint32(head[9:]))
 		if length < eventHeader {
 			return nil // A crash has torn the end of the file.
 		}
@@ -98,8 +99,10 @@ func (x *extraction) copyFile(index int, name string) error {
 		if _, err := io.CopyN(to, in, length); err != nil {
 			return ignoreEOF(err)
 		}
-		if at.Offset += length; at == x.left[0].End {
-			x.inside, x.left = false, x.left[1:]
+		at.Offset += length
+		if at == x.left[0].End {
+			x.inside = false
+			x.left = x.left[1:]
 		}
 	}
 	return nil

@@ -61,7 +61,8 @@ type Missing struct {
 func FindMissing(files []string, other History) (Missing, error) {
 	m := Missing{shared: Position{}}
 	for i, name := range slices.Backward(files) {
-		here, shared := Position{}, true
+		here := Position{}
+		shared := true
 		var more []Transaction
 		err := scanTransactions([]string{name}, func(begin History) {
 			maps.Copy(here, begin.End())
@@ -79,7 +80,9 @@ func FindMissing(files []string, other History) (Missing, error) {
 		if err != nil {
 			return Missing{}, err
 		}
-		m.Before, m.Transactions, m.Files = here, append(more, m.Transactions...), files[i:]
+		m.Before = here
+		m.Transactions = append(more, m.Transactions...)
+		m.Files = files[i:]
 		if shared {
 			break
 		}
@@ -132,10 +135,12 @@ func (m Missing) IsComplete(other History) bool {
 
 // Measure counts the transactions, except those on the tables of the schema own.
 func (m Missing) Measure(own string) (d engine.Divergence) {
-	first, last := uint32(math.MaxUint32), uint32(0)
+	first := uint32(math.MaxUint32)
+	last := uint32(0)
 	for _, t := range m.Transactions {
 		if t.Schema != own {
-			first, last = min(first, t.Time), max(last, t.Time)
+			first = min(first, t.Time)
+			last = max(last, t.Time)
 			d.Commits++
 			d.Bytes += t.Size
 			d.Span = time.Duration(last-first) * time.Second

@@ -37,7 +37,8 @@ func parseGTIDs(text string) ([]GTID, error) {
 		var n [3]uint64
 		for i, bits := range []int{32, 32, 64} {
 			var err error
-			if n[i], err = strconv.ParseUint(fields[i], 10, bits); err != nil {
+			n[i], err = strconv.ParseUint(fields[i], 10, bits)
+			if err != nil {
 				return nil, fmt.Errorf("invalid GTID %q: %w", part, err)
 			}
 		}

@@ -143,7 +143,8 @@ func (h History) PrimaryLineage(server uint32, exact bool) *lineage.History {
 	earlier := History{}
 	for from, sequence := range h {
 		if from.Domain == 0 && from.Server != server && sequence >= end {
-			sequence, exact = end-1, false
+			sequence = end - 1
+			exact = false
 		}
 		earlier[from] = sequence
 	}
@@ -153,7 +154,8 @@ func (h History) PrimaryLineage(server uint32, exact bool) *lineage.History {
 // StandbyLineage is Lineage for a standby that has applied h and received more. Unless one branch leads from there to
 // the received position, the ends of the others are somewhere in the relay log, and are omitted.
 func (h History) StandbyLineage(received Position, primary uint32) *lineage.History {
-	last, applied := received[0], h.End()[0]
+	last := received[0]
+	applied := h.End()[0]
 	if !h.Has(last) && (last.Server != applied.Server || last.Server != primary) {
 		h = nil
 	}

@@ -49,7 +49,7 @@ func FindLastCommit(base string) (Commit, error) {
 
 // CheckReached takes the history that a reader of the binlog has found, and fails if that reader has stopped before c.
 func (c Commit) CheckReached(read History) error {
-	if c.File == "" || c.GTID != (GTID{}) && read.Has(c.GTID) {
+	if c.File == "" || (c.GTID != (GTID{}) && read.Has(c.GTID)) {
 		return nil
 	}
 	// c proves no corruption if it is only row data inside a transaction that was read, or is in an intact stray file,
@@ -98,7 +98,8 @@ func isSearchable(head []byte) bool {
 	if formatEnd < eventHeader || formatEnd+eventHeader > len(head) {
 		return false
 	}
-	checksummed, encrypted := head[formatEnd-algorithmFromEnd] != 0, head[formatEnd+4] == eventEncrypted
+	checksummed := head[formatEnd-algorithmFromEnd] != 0
+	encrypted := head[formatEnd+4] == eventEncrypted
 	return checksummed && !encrypted
 }
 
@@ -155,7 +156,7 @@ func findEnds(flags byte, events []boundary) []boundary {
 // parseBoundary returns the event at the start of text, if it is intact and may begin or end a transaction. Otherwise
 // kind is 0.
 func parseBoundary(text []byte) (kind byte, body []byte) {
-	if len(text) < eventHeader || text[4] != eventGTID && !mayEndTransaction(text[4]) {
+	if len(text) < eventHeader || (text[4] != eventGTID && !mayEndTransaction(text[4])) {
 		return 0, nil
 	}
 	length := int(binary.LittleEndian.Uint32(text[9:]))
@@ -163,7 +164,7 @@ func parseBoundary(text []byte) (kind byte, body []byte) {
 		return 0, nil
 	}
 	body = trimChecksum(text[:eventHeader], text[eventHeader:length])
-	if len(body) == length-eventHeader || text[4] == eventGTID && len(body) < gtidBodySize {
+	if len(body) == length-eventHeader || (text[4] == eventGTID && len(body) < gtidBodySize) {
 		return 0, nil
 	}
 	return text[4], body

@@ -49,7 +49,7 @@ func MayBeUnexecuted(applied, logged Position) bool {
 func (l Relay) CheckExecuted(applied, logged Position, serial bool) error {
 	for domain, g := range applied {
 		_, reachesBack := l.skipped[domain]
-		maySplit := slices.Contains(l.split, g) || serial && !reachesBack
+		maySplit := slices.Contains(l.split, g) || (serial && !reachesBack)
 		if maySplit && logged[domain].Sequence < g.Sequence {
 			return fmt.Errorf("transaction %v is recorded as applied, but may not have run", g)
 		}
@@ -111,7 +111,9 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 	order := orderCheck{last: Position{}, skipped: Position{}}
 	var gap error
 	var starts []int
-	seen, contiguous, lost := map[uint32]bool{}, false, false
+	seen := map[uint32]bool{}
+	contiguous := false
+	lost := false
 	// The primary begins each of its files with a list of all earlier GTIDs, which are applied or pending by then.
 	reached := maps.Clone(applied)
 	s := logScanner{begin: func(earlier History) {
@@ -125,9 +127,10 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 		// Only in a single domain do the numbers prove that a hole held nothing unapplied.
 		continues := t.Sequence <= reached[t.Domain].Sequence+1
 		reached.Advance(t.GTID)
-		lost = lost || t.afterHole && (!continues || len(reached) > 1)
+		lost = lost || (t.afterHole && (!continues || len(reached) > 1))
 		l.History.add(t.GTID)
-		last, first := applied[t.Domain], !seen[t.Domain]
+		last := applied[t.Domain]
+		first := !seen[t.Domain]
 		seen[t.Domain] = true
 		order.add(t.GTID, t.Sequence <= last.Sequence)
 		if t.Sequence <= last.Sequence {
@@ -141,13 +144,15 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 		if !contiguous || t.afterFragment {
 			starts = append(starts, len(l.Pending))
 		}
-		l.Pending, contiguous = append(l.Pending, t), true
+		l.Pending = append(l.Pending, t)
+		contiguous = true
 	}}
 	err := s.scanFiles(paths)
 	if lost || s.orphaned {
 		gap = s.damage()
 	}
-	l.split, l.skipped = s.split, order.skipped
+	l.split = s.split
+	l.skipped = order.skipped
 	for i, start := range starts {
 		end := len(l.Pending)
 		if i+1 < len(starts) {

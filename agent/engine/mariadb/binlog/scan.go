@@ -120,7 +120,9 @@ func (s *logScanner) scanFiles(files []string) error {
 	for i := first; i < len(files); i++ {
 		name := files[i]
 		if i > first && (!s.closed || !isNextFile(files[i-1], name)) {
-			s.open, s.fragment, s.hole = nil, true, true
+			s.open = nil
+			s.fragment = true
+			s.hole = true
 		}
 		s.closed = false
 		if err := s.scanFile(i, name); err != nil {
@@ -162,7 +164,9 @@ func (s *logScanner) scanFile(index int, name string) error {
 	defer f.Close()
 	err = s.scanEvents(index, name, bufio.NewReaderSize(f, 1<<20))
 	if errors.Is(err, io.ErrUnexpectedEOF) { // A crash has torn the last event.
-		s.open, s.fragment, s.closed = nil, true, false
+		s.open = nil
+		s.fragment = true
+		s.closed = false
 		return nil
 	}
 	return err
@@ -181,7 +185,8 @@ func (s *logScanner) scanEvents(index int, name string, in *bufio.Reader) error 
 		if _, err := io.ReadFull(in, head[:]); err != nil {
 			return ignoreEOF(err)
 		}
-		kind, length := head[4], int(binary.LittleEndian.Uint32(head[9:]))-eventHeader
+		kind := head[4]
+		length := int(binary.LittleEndian.Uint32(head[9:])) - eventHeader
 		if kind == eventEncrypted {
 			return ErrEncrypted
 		}
@@ -208,14 +213,17 @@ func (s *logScanner) scanEvents(index int, name string, in *bufio.Reader) error 
 			s.open = &Transaction{
 				GTID: parseGTID(head[:], body), Start: start, Size: uint64(eventHeader + length), afterFragment: s.fragment,
 			}
-			s.open.Time, s.flags = binary.LittleEndian.Uint32(head[:]), body[12]
+			s.open.Time = binary.LittleEndian.Uint32(head[:])
+			s.flags = body[12]
 		case kind == eventTableMap && s.open != nil && s.open.Schema == "":
 			s.open.Schema = parseSchema(body)
 		case s.open != nil && isLastEvent(s.flags, kind, body):
-			s.open.End, s.open.atomic = at, kind == eventXID && s.flags&flagTransactional != 0
+			s.open.End = at
+			s.open.atomic = kind == eventXID && s.flags&flagTransactional != 0
 			s.endTransaction(name)
 		case s.open == nil && s.hole && mayEndTransaction(kind):
-			s.damaged, s.orphaned = cmp.Or(s.damaged, name), true
+			s.damaged = cmp.Or(s.damaged, name)
+			s.orphaned = true
 		}
 	}
 }
@@ -227,7 +235,10 @@ func (s *logScanner) endTransaction(name string) {
 		s.damaged = cmp.Or(s.damaged, name)
 	}
 	s.each(*s.open)
-	s.open, s.fragment, s.hole, s.orphaned = nil, false, false, false
+	s.open = nil
+	s.fragment = false
+	s.hole = false
+	s.orphaned = false
 }
 
 // damage returns an error if transactions go on after a hole.
@@ -248,7 +259,7 @@ func isLastEvent(flags, kind byte, body []byte) bool {
 	case eventXID, eventXAPrepare:
 		return true
 	case eventQuery, eventCompressedQuery:
-		return flags&(flagStandalone|flagCompletedXA) != 0 || kind == eventQuery && endsTransaction(body)
+		return flags&(flagStandalone|flagCompletedXA) != 0 || (kind == eventQuery && endsTransaction(body))
 	}
 	return false
 }

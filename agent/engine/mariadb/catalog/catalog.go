@@ -112,7 +112,8 @@ func (read Source) ReadAll(ctx context.Context, names []Name, readRows bool) (Sn
 			return Snapshot{}, err
 		}
 		for _, o := range page.Objects {
-			s.Objects[o.Name], next.After = o, o.Name
+			s.Objects[o.Name] = o
+			next.After = o.Name
 		}
 		more := page.More
 		if len(names) > 0 {

@@ -74,8 +74,10 @@ func (c *Comparison) Add(own, primary Snapshot) {
 		}
 	}
 	for name, s := range c.suspects {
-		here, there := own.get(name), primary.get(name)
-		busy, text := here.Busy || there.Busy, c.describe(here, there, own.Version == primary.Version)
+		here := own.get(name)
+		there := primary.get(name)
+		busy := here.Busy || there.Busy
+		text := c.describe(here, there, own.Version == primary.Version)
 		switch {
 		case busy && s.agreeing >= confirmingRounds: // A lock takes no proof back.
 		case busy:
@@ -86,7 +88,8 @@ func (c *Comparison) Add(own, primary Snapshot) {
 		case !aligned:
 			s.text = text
 		case here == s.own && there == s.primary:
-			s.agreeing, s.unsettled = s.agreeing+1, 0
+			s.agreeing = s.agreeing + 1
+			s.unsettled = 0
 		default:
 			*s = suspect{own: here, primary: there, text: text, agreeing: 1, unsettled: s.unsettled + 1}
 		}

@@ -24,7 +24,8 @@ func summarizeTable(create string) (definition, columns string) {
 	for line := range strings.Lines(body) {
 		line = strings.TrimSuffix(strings.TrimSpace(line), ",")
 		if name := columnName.FindString(line); name != "" {
-			lines, names = append(lines, line), append(names, name)
+			lines = append(lines, line)
+			names = append(names, name)
 		} else {
 			keys = append(keys, line)
 		}

@@ -47,9 +47,10 @@ func Read(ctx context.Context, s *sqlconn.Session, dataDir string, wanted Reques
 		}
 	}
 	version, _, _ := strings.Cut(server["version"], "-")
-	page, began := Page{Version: format + "/" + version}, clock.Now()
+	page := Page{Version: format + "/" + version}
+	began := clock.Now()
 	for i, name := range names {
-		page.More = i == maxPageObjects || i > 0 && clock.Since(began) > maxPageTime
+		page.More = i == maxPageObjects || (i > 0 && clock.Since(began) > maxPageTime)
 		if page.More {
 			break
 		}

@@ -36,7 +36,7 @@ func (a Accounts) IsDedicated(user string) bool {
 
 // IsMirror reports whether the mirror may stream as user. While the mirror is unknown, any dedicated account counts.
 func (a Accounts) IsMirror(user string) bool {
-	return user == a.Shared || a.IsDedicated(user) && (a.Receiver == "" || user == a.Mirror())
+	return user == a.Shared || (a.IsDedicated(user) && (a.Receiver == "" || user == a.Mirror()))
 }
 
 // Contains reports whether user is any of the pair's accounts.

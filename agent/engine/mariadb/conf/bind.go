@@ -21,7 +21,7 @@ func MergeBindAddresses(hosts []string, resolve Resolver) string {
 	for _, host := range hosts {
 		all := resolve(host)
 		left := slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool {
-			return slices.Contains(bound, a) || !a.IsUnspecified() && slices.Contains(hosts, WildcardOf(a))
+			return slices.Contains(bound, a) || (!a.IsUnspecified() && slices.Contains(hosts, WildcardOf(a)))
 		})
 		if bound = append(bound, left...); len(left) == len(all) {
 			merged = append(merged, host)

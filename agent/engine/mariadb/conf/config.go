@@ -235,7 +235,8 @@ func ParseRate(text string) (int64, error) {
 	factor := int64(0)
 	for suffix, size := range map[string]int64{"k": 1000, "M": 1000 * 1000, "G": 1000 * 1000 * 1000} {
 		if number, found := strings.CutSuffix(text, suffix); found {
-			text, factor = number, size
+			text = number
+			factor = size
 		}
 	}
 	n, err := strconv.ParseInt(text, 10, 32)

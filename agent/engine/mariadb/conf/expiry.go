@@ -29,16 +29,19 @@ type Retention struct {
 // the host's last primary, or "". A host that takes over must not keep less than that primary did.
 func RetentionOf(options, inherited string) Retention {
 	var retention Retention
-	hasOwnBinlog, hasOwnExpiry := false, false
+	hasOwnBinlog := false
+	hasOwnExpiry := false
 	for line := range strings.Lines(options) { // The last value is not enough: the restart gate may override log_bin.
 		for name, value := range ParseOptions(line) {
 			switch name {
 			case "log_bin":
 				hasOwnBinlog = hasOwnBinlog || value != DefaultBinlog
 			case ExpiryVariable:
-				hasOwnExpiry, retention.Expiry = true, ParseExpiry(value, time.Second)
+				hasOwnExpiry = true
+				retention.Expiry = ParseExpiry(value, time.Second)
 			case "expire_logs_days":
-				hasOwnExpiry, retention.Expiry = true, ParseExpiry(value, 24*time.Hour)
+				hasOwnExpiry = true
+				retention.Expiry = ParseExpiry(value, 24*time.Hour)
 			}
 		}
 	}
@@ -47,9 +50,11 @@ func RetentionOf(options, inherited string) Retention {
 	switch {
 	case hasOwnBinlog || hasOwnExpiry:
 	case primaryKeepsMore:
-		retention.Expiry, retention.SetByAgent = ParseExpiry(inherited, time.Second), true
+		retention.Expiry = ParseExpiry(inherited, time.Second)
+		retention.SetByAgent = true
 	default:
-		retention.Expiry, retention.SetByAgent = DefaultExpiry, true
+		retention.Expiry = DefaultExpiry
+		retention.SetByAgent = true
 	}
 	return retention
 }

@@ -169,11 +169,14 @@ func NewServerID() string { return strconv.FormatInt(1+rand.Int64N(1<<32-1), 10)
 
 // SchedulerEnabled reports whether options enable event_scheduler, ignoring the restart gate's final OFF.
 func SchedulerEnabled(options string) bool {
-	value, before := "", ""
+	value := ""
+	before := ""
 	for line := range strings.Lines(options) {
 		for name, set := range ParseOptions(line) {
 			if name == "event_scheduler" {
-				before, value = value, cmp.Or(set, "ON") // The bare option means ON.
+				// The bare option means ON.
+				before = value
+				value = cmp.Or(set, "ON")
 			}
 		}
 	}

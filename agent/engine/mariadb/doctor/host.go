@@ -42,7 +42,8 @@ func (x *examiner) findConditions(ctx context.Context) (all []systemd.Condition,
 	}
 	names, err := systemd.FindDatabaseUnit(ctx, x.inst.UnitQuery(ctx))
 	for _, name := range names {
-		all = append(all, systemd.Condition{Dir: systemd.OverrideDir, Unit: name, Data: data, Managed: x.inst.Path(instance.MetaFile)})
+		all = append(all, systemd.Condition{Dir: systemd.OverrideDir, Unit: name, Data: data,
+			Managed: x.inst.Path(instance.MetaFile)})
 	}
 	return all, err
 }

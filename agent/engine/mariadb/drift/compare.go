@@ -70,7 +70,8 @@ func (d Description) asFacts(other Description) hostdiff.Host {
 	if h.Installed == nil {
 		return h
 	}
-	h.Installed, h.Needs = maps.Clone(h.Installed), map[string]string{}
+	h.Installed = maps.Clone(h.Installed)
+	h.Needs = map[string]string{}
 	maps.Copy(h.Needs, d.Needs)
 	if d.Accounts.overlaps(other.Accounts) {
 		maps.Copy(h.Installed, d.Accounts.ByName)
@@ -79,11 +80,13 @@ func (d Description) asFacts(other Description) hostdiff.Host {
 		return h
 	}
 	if d.Keys.ByID == nil || other.Keys.ByID == nil {
-		h.Installed[keyFile], h.Needs[keyFile] = hostdiff.Item{Kind: hostdiff.KindFile, Content: d.Keys.File}, "encrypted data"
+		h.Installed[keyFile] = hostdiff.Item{Kind: hostdiff.KindFile, Content: d.Keys.File}
+		h.Needs[keyFile] = "encrypted data"
 		return h
 	}
 	for id, key := range d.Keys.ByID {
-		h.Installed[id], h.Needs[id] = key, "any data encrypted with it"
+		h.Installed[id] = key
+		h.Needs[id] = "any data encrypted with it"
 	}
 	return h
 }
@@ -177,10 +180,14 @@ func Compare(own Description, partner engine.Partner) (all []Finding, compared b
 	if json.Unmarshal(partner.Description, &other) != nil || other.Settings == nil || other.Mirror == own.Mirror {
 		return nil, false
 	}
-	own.Name, own.Accepted, other.Name = partner.Self, partner.Accepted, partner.Host
-	primary, mirror := own, other
+	own.Name = partner.Self
+	own.Accepted = partner.Accepted
+	other.Name = partner.Host
+	primary := own
+	mirror := other
 	if own.Mirror {
-		primary, mirror = other, own
+		primary = other
+		mirror = own
 	}
 	found := hostdiff.Compare(primary.asFacts(mirror), mirror.asFacts(primary), newPolicy(primary))
 	remedy := "make the hosts equal, also in the option files"

@@ -48,7 +48,9 @@ func (r *Reader) Describe(
 ) (Description, error) {
 	meta := inst.ReadMeta()
 	d := reading{inst: inst, conn: conn, key: meta.SystemID, variables: map[string]string{}}
-	d.Settings, d.Installed, d.Needs = map[string]hostdiff.Setting{}, map[string]hostdiff.Item{}, map[string]string{}
+	d.Settings = map[string]hostdiff.Setting{}
+	d.Installed = map[string]hostdiff.Item{}
+	d.Needs = map[string]string{}
 	if err := d.readVariables(ctx); err != nil {
 		return Description{}, err
 	}
@@ -70,7 +72,8 @@ func (r *Reader) Describe(
 			}
 			return nil
 		}))
-	d.Keys, r.accounts = r.keys, d.Accounts
+	d.Keys = r.keys
+	r.accounts = d.Accounts
 	if d.key == "" { // Without the ID, a fingerprint could be used for guessing, and would not equal the partner's.
 		maps.DeleteFunc(d.Settings, func(_ string, s hostdiff.Setting) bool { return s.Hidden })
 	}
@@ -94,7 +97,8 @@ func (d *reading) readVariables(ctx context.Context) error {
 	}
 	exempt := exemptions()
 	for _, row := range rows {
-		name, value := row["name"], row["value"]
+		name := row["name"]
+		value := row["value"]
 		d.variables[name] = value
 		switch {
 		case exempt.Ignores(name):
@@ -239,7 +243,8 @@ func parseKeys(text []byte, key string) map[string]hostdiff.Item {
 		line, _, _ = strings.Cut(line, "#")
 		id, secret, _ := strings.Cut(strings.ToLower(strings.TrimSpace(line)), ";")
 		if n, err := strconv.ParseUint(id, 10, 32); err == nil {
-			keys[strconv.FormatUint(n, 10)] = hostdiff.Item{Kind: hostdiff.KindKey, Content: hostdiff.Fingerprint(key, []byte(secret))}
+			keys[strconv.FormatUint(n, 10)] = hostdiff.Item{Kind: hostdiff.KindKey,
+				Content: hostdiff.Fingerprint(key, []byte(secret))}
 		}
 	}
 	return keys

@@ -163,7 +163,8 @@ func allocatedSize(path string) int64 {
 
 // SpaceNeeds returns the bytes, by directory, that a clone needs. The arguments are the primary's result of Measure.
 func (l Layout) SpaceNeeds(total int64, parts map[string]int64) map[string]int64 {
-	needs, linked := map[string]int64{}, l.LinkedDatabases()
+	needs := map[string]int64{}
+	linked := l.LinkedDatabases()
 	for name, size := range parts {
 		path, isEngineFile := l.Locate(name)
 		switch path = resolve(path); {

@@ -57,7 +57,8 @@ func (l Layout) createLike(dir, model string) error {
 		attrs = filesys.Attributes{GID: l.User.GID}
 	}
 	if err != nil || l.User.CheckWritable(model) != nil {
-		attrs.UID, attrs.Mode = l.User.UID, attrs.Mode|0o700
+		attrs.UID = l.User.UID
+		attrs.Mode = attrs.Mode | 0o700
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
@@ -259,7 +260,8 @@ func (c *CloneLayout) keepHostFiles(old map[string]string) error {
 			return nil //nolint:nilerr // The old copy may be damaged. What cannot be read is saved with it.
 		}
 		rel := strings.TrimPrefix(name, from)
-		target, keep := filepath.Base(c.dir)+rel, c.belongsToHost(c.DataDir+rel, old)
+		target := filepath.Base(c.dir) + rel
+		keep := c.belongsToHost(c.DataDir+rel, old)
 		switch {
 		case slices.Contains(mounted, filepath.Dir(c.DataDir+rel)), !keep && entry.IsDir():
 			return fs.SkipDir
@@ -320,8 +322,8 @@ func (c *CloneLayout) finishDir(ctx context.Context, old, dir string) error {
 	if filesys.Exists(old) {
 		err := filesys.CopyTreeAttributes(ctx, old, dir, func(rel string, info fs.FileInfo) bool {
 			path := filepath.Join(old, rel)
-			return info.Mode().Type() == fs.ModeSymlink || stateFile.MatchString(rel) && !c.placed[path] ||
-				c.placed[path] && c.User.CheckWritable(path) != nil
+			return info.Mode().Type() == fs.ModeSymlink || (stateFile.MatchString(rel) && !c.placed[path]) ||
+				(c.placed[path] && c.User.CheckWritable(path) != nil)
 		})
 		if err = c.unlessUnprivileged(err); err != nil {
 			return fmt.Errorf("keep the attributes of %s: %w", old, err)

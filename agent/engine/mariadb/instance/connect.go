@@ -33,7 +33,9 @@ func (in *Instance) openLocal(
 	for _, change := range changes {
 		change(cfg)
 	}
-	cfg.User, cfg.Net, cfg.Addr = in.cfg.User, "unix", in.cfg.Socket
+	cfg.User = in.cfg.User
+	cfg.Net = "unix"
+	cfg.Addr = in.cfg.Socket
 	connect := socket.Dial
 	if in.cfg.User == in.user.Name {
 		connect = in.user.Dial
@@ -107,7 +109,10 @@ func (in *Instance) serverAt(conn net.Conn) (int, error) {
 // OpenRemote returns a TCP session for one of the replication accounts.
 func (in *Instance) OpenRemote(address, user, password string) (*sqlconn.Session, error) {
 	cfg := mysql.NewConfig()
-	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = user, password, "tcp", address
+	cfg.User = user
+	cfg.Passwd = password
+	cfg.Net = "tcp"
+	cfg.Addr = address
 	cfg.DialFunc = socket.Dial
 	cfg.Timeout = PartnerTimeout
 	if err := in.UseTLS(cfg); err != nil {

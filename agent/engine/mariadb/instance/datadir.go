@@ -106,7 +106,7 @@ func IsEmptyDir(name string) (bool, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false, fmt.Errorf("read the data directory: %w", err)
 	}
-	return len(names) == 0 || len(names) == 1 && names[0] == "lost+found", nil
+	return len(names) == 0 || (len(names) == 1 && names[0] == "lost+found"), nil
 }
 
 // InitialSystemID identifies data that no agent has assigned an ID yet. It uses the UUID in Aria's control file, which

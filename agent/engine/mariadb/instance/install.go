@@ -126,7 +126,8 @@ func moveEntries(from, to string) error {
 // redirectLinks points the saved data directory's links at the saved files, instead of the clone's.
 func (p plan) redirectLinks() error {
 	for _, link := range listDir(p.Aside) {
-		target, saved := resolve(link), ""
+		target := resolve(link)
+		saved := ""
 		if x := p.Dirs[target]; x != nil && len(x.Old) > 0 {
 			saved = x.Saved
 		} else if x := p.Dirs[filepath.Dir(target)]; x != nil && slices.Contains(x.Old, filepath.Base(target)) {
@@ -162,7 +163,9 @@ func (l Layout) Remove(dir string) error {
 		if err := l.RemoveFiles(files); err != nil {
 			return err
 		}
-		_, _ = unix.Rmdir(x.Staged), unix.Rmdir(x.Saved) // Either may be gone, or hold the old copy's files.
+		// Either may be gone, or hold the old copy's files.
+		_ = unix.Rmdir(x.Staged)
+		_ = unix.Rmdir(x.Saved)
 	}
 	return os.RemoveAll(dir)
 }

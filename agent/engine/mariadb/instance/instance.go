@@ -48,7 +48,8 @@ func New(cfg conf.Config) (*Instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.DataDir, err = datadir.Resolve(cfg.DataDir); err != nil {
+	cfg.DataDir, err = datadir.Resolve(cfg.DataDir)
+	if err != nil {
 		return nil, fmt.Errorf("data_dir: %w", err)
 	}
 	if cfg.Advertise == "" {

@@ -92,7 +92,7 @@ func isPlaceholder(path string) bool {
 // isDatabase tells a database's directory from one of the host's own.
 func isDatabase(dir string) bool {
 	return slices.ContainsFunc(listDir(dir), func(path string) bool {
-		return filepath.Ext(path) == ".frm" || filepath.Base(path) == "db.opt" && !isPlaceholder(path)
+		return filepath.Ext(path) == ".frm" || (filepath.Base(path) == "db.opt" && !isPlaceholder(path))
 	})
 }
 
@@ -234,7 +234,7 @@ func (l Layout) TablespaceDirs() (dirs []string) {
 func (l Layout) LinkedDatabases() (names []string) {
 	for _, path := range listDir(l.DataDir) {
 		if isLink(path) && filesys.IsDir(path) && !l.isInside(resolve(path)) && !slices.Contains(l.Dirs(), path) &&
-			(isDatabase(path) || l.User.CheckWritable(path) == nil && !hasFiles(path)) {
+			(isDatabase(path) || (l.User.CheckWritable(path) == nil && !hasFiles(path))) {
 			names = append(names, filepath.Base(path))
 		}
 	}

@@ -69,14 +69,17 @@ func (in *Instance) scanOptionFiles() (fingerprint string, dirs []string) {
 		}
 		seen[name] = true
 		var file, dir unix.Stat_t
-		_, _ = unix.Stat(name, &file), unix.Stat(filepath.Dir(name), &dir) // A missing file has the zero stamp.
-		text, _ := os.ReadFile(name)                                       // So does an unreadable file.
+		// A missing file has the zero stamp.
+		_ = unix.Stat(name, &file)
+		_ = unix.Stat(filepath.Dir(name), &dir)
+		text, _ := os.ReadFile(name) // So does an unreadable file.
 		fmt.Fprintln(&stamp, name, file.Mode, file.Uid, file.Gid, dir.Mode, dir.Uid, dir.Gid, string(text))
 		for line := range strings.Lines(string(text)) {
 			line = strings.TrimSpace(line)
 			if dir, ok := strings.CutPrefix(line, "!includedir"); ok {
 				found, _ := filepath.Glob(filesys.GlobEscape(strings.TrimSpace(dir)) + "/*.cnf") // The pattern is valid.
-				queue, dirs = append(queue, found...), append(dirs, filepath.Clean(strings.TrimSpace(dir)))
+				queue = append(queue, found...)
+				dirs = append(dirs, filepath.Clean(strings.TrimSpace(dir)))
 			} else if file, ok := strings.CutPrefix(line, "!include"); ok {
 				queue = append(queue, strings.TrimSpace(file))
 			}
@@ -118,7 +121,10 @@ func (in *Instance) printOptions(ctx context.Context) (string, error) {
 		c.lastValid.Store(new(string(text)))
 	}
 	if hasFinished(ctx, cmd) {
-		c.stamp, c.readAt, c.text, c.err = stamp, clock.Now(), string(text), err
+		c.stamp = stamp
+		c.readAt = clock.Now()
+		c.text = string(text)
+		c.err = err
 	}
 	return string(text), err
 }
@@ -151,7 +157,8 @@ func (in *Instance) CheckStartable(ctx context.Context, s *sqlconn.Session) erro
 	if err := unix.Stat(file, &program); err != nil {
 		return fmt.Errorf("examine %s: %w", file, err)
 	}
-	c, stamp := &in.options, fmt.Sprint(program.Ino, program.Mtim, set)
+	c := &in.options
+	stamp := fmt.Sprint(program.Ino, program.Mtim, set)
 	c.validating.Lock()
 	defer c.validating.Unlock()
 	if stamp != c.validated {
@@ -159,7 +166,8 @@ func (in *Instance) CheckStartable(ctx context.Context, s *sqlconn.Session) erro
 		if err != nil {
 			return fmt.Errorf("validate the option files: %w", err)
 		}
-		c.validated, c.invalid = stamp, invalid
+		c.validated = stamp
+		c.invalid = invalid
 	}
 	// Without its data directory the server does not load plugins that INSTALL PLUGIN has added, nor know their options.
 	if option := c.invalid.unknown; option != "" {

@@ -81,7 +81,8 @@ func (in *Instance) CheckStamps() error {
 		return nil
 	}
 	// This order of the three reads needs no lock, so a promotion does not wait for AdvanceStamps.
-	logged, after := readStamp(path).Number, readStamp(in.Path(stampFile))
+	logged := readStamp(path).Number
+	after := readStamp(in.Path(stampFile))
 	isBackup := was.Role == "" && !was.Torn && !in.LossAccepted(was) // A backup has none of the agent's files.
 	const format = "%w according to %s, as after the restore of only one disk"
 	switch {
@@ -98,7 +99,8 @@ func (in *Instance) AdvanceStamps() error {
 	in.stampMu.Lock()
 	defer in.stampMu.Unlock()
 	was := in.ReadMeta()
-	path, reverted := in.binlogStampPath(was), in.CheckStamps() != nil
+	path := in.binlogStampPath(was)
+	reverted := in.CheckStamps() != nil
 	if path == "" || was.Role == "" || reverted {
 		return nil
 	}

@@ -68,7 +68,8 @@ func (in *Instance) RunTrial(ctx context.Context, options map[string]string, pri
 // queryTrial runs a server until it has answered.
 func (in *Instance) queryTrial(ctx context.Context, dir string, args []string) (sqlconn.Requirements, error) {
 	cfg := mysql.NewConfig()
-	cfg.Net, cfg.Addr = "unix", filepath.Join(dir, "s")
+	cfg.Net = "unix"
+	cfg.Addr = filepath.Join(dir, "s")
 	s, err := sqlconn.Open(cfg)
 	if err != nil {
 		return sqlconn.Requirements{}, err
@@ -98,7 +99,8 @@ func (in *Instance) queryTrial(ctx context.Context, dir string, args []string) (
 	}
 	exited := running.Err() != nil
 	stop()
-	if <-ended; err != nil && exited {
+	<-ended
+	if err != nil && exited {
 		err = cmp.Or(context.Cause(ctx), fmt.Errorf("%v: %s", cmd.ProcessState, ErrorLines(output.String())))
 	}
 	return found, err

@@ -38,7 +38,8 @@ func CommandOptions(ctx context.Context, binDir string, command []string) (map[s
 
 // UnitQuery describes the server for a search of its systemd units.
 func (in *Instance) UnitQuery(ctx context.Context) systemd.Server {
-	s := systemd.Server{DataDir: in.cfg.DataDir, Starts: func(s systemd.Service) bool { return in.isStartedBy(ctx, s.Command) }}
+	s := systemd.Server{DataDir: in.cfg.DataDir,
+		Starts: func(s systemd.Service) bool { return in.isStartedBy(ctx, s.Command) }}
 	if running, _ := FindServers(in.cfg.DataDir); len(running) > 0 { // Otherwise the commands decide alone.
 		s.PID = running[0].PID
 	}

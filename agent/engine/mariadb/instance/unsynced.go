@@ -116,7 +116,8 @@ func (in *Instance) SyncFilesChangedSince(since time.Time) error {
 	paths := map[string]bool{in.cfg.DataDir: true}
 	for _, name := range names {
 		path := in.Path(name)
-		if paths[filepath.Dir(path)] = true; filepath.Ext(name) == ".ibd" { // The redo log covers it.
+		paths[filepath.Dir(path)] = true
+		if filepath.Ext(name) == ".ibd" { // The redo log covers it.
 			continue
 		}
 		paths[path] = true
@@ -180,7 +181,7 @@ func SyncPaths(paths []string) (err error) {
 
 func syncIfChanged(path string, since time.Time) error {
 	info, err := os.Stat(path)
-	if err != nil || info.ModTime().Before(since) || !info.IsDir() && !info.Mode().IsRegular() {
+	if err != nil || info.ModTime().Before(since) || (!info.IsDir() && !info.Mode().IsRegular()) {
 		return err
 	}
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)

@@ -121,7 +121,8 @@ func addCompiledDefaults(ctx context.Context, program string, set map[string]str
 	if set["datadir"] != "" { // An agent would take a process in the default directory for its server.
 		cmd.Args = append(cmd.Args, "--datadir=/")
 	}
-	if cmd.Dir = "/"; os.Geteuid() == 0 {
+	cmd.Dir = "/"
+	if os.Geteuid() == 0 {
 		const nobody = 65534 // It cannot create files in the data directory.
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 	}
@@ -150,7 +151,9 @@ func statDatabase(dataDir string) (fs.FileInfo, error) {
 // configFromOptions derives the agent's configuration from a server's settings.
 func configFromOptions(set map[string]string) conf.Config {
 	c := conf.Default()
-	c.DataDir, c.Socket, c.ConfigFile = filepath.Clean(set["datadir"]), set["socket"], set["defaults_file"]
+	c.DataDir = filepath.Clean(set["datadir"])
+	c.Socket = set["socket"]
+	c.ConfigFile = set["defaults_file"]
 	if !filepath.IsAbs(c.Socket) {
 		c.Socket = filepath.Join(c.DataDir, c.Socket)
 	}

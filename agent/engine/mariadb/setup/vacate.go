@@ -104,7 +104,9 @@ func stopServer(ctx context.Context, in *instance.Instance, p process.Process) e
 		if err != nil {
 			return err
 		}
-		cmd.Env, cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = in.User().EnvironmentWith(environment), false, true
+		cmd.Env = in.User().EnvironmentWith(environment)
+		cmd.SysProcAttr.Setpgid = false
+		cmd.SysProcAttr.Setsid = true
 		return cmd.Start()
 	})
 	return nil

@@ -70,16 +70,19 @@ type SharedAccount struct {
 // WriteShared creates or restores the shared account, and keeps its TLS requirements and resource limits. The
 // statements succeed on a replica whether or not that has the account.
 func (s *Session) WriteShared(ctx context.Context, l Login, want SharedAccount) error {
-	prefix, privileges := "", monitorPrivileges
+	prefix := ""
+	privileges := monitorPrivileges
 	if want.Local {
 		prefix = unlogged
 	}
 	if want.Streams {
 		privileges += ", replication slave"
 	}
-	alter, values := "alter user ?@?", []any{l.User, l.Host}
+	alter := "alter user ?@?"
+	values := []any{l.User, l.Host}
 	if !l.Current { // A password policy may forbid setting the same one again.
-		alter, values = alter+" identified by ?", append(values, want.Password)
+		alter = alter + " identified by ?"
+		values = append(values, want.Password)
 	}
 	for _, one := range []struct {
 		text   string
@@ -125,9 +128,11 @@ func (s *Session) GrantStreaming(ctx context.Context, l Login, model, password s
 	if err != nil {
 		return fmt.Errorf("read the account %s@%s: %w", model, l.Host, err)
 	}
-	text, values := unlogged+"grant replication slave on *.* to ?@?", []any{l.User, l.Host}
+	text := unlogged + "grant replication slave on *.* to ?@?"
+	values := []any{l.User, l.Host}
 	if !l.Current { // A password policy may forbid setting the same one again.
-		text, values = text+" identified by ?", append(values, password)
+		text = text + " identified by ?"
+		values = append(values, password)
 	}
 	for _, definition := range found {
 		text += requireClause.FindString(definition)

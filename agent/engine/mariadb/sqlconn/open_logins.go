@@ -45,7 +45,8 @@ func findOpenLogins(accounts []Row) []engine.OpenLogin {
 	}
 	var logins []engine.OpenLogin
 	for _, account := range open {
-		host, others := hostPattern(account["host"]), closed[account["user"]]
+		host := hostPattern(account["host"])
+		others := closed[account["user"]]
 		name := fmt.Sprintf("'%s'@'%s'", account["user"], host)
 		byName := host.isByName() && account["skips_names"] != "1"
 		mayMatch := func(source engine.Source) bool {

@@ -133,13 +133,15 @@ func effectiveAccess(entries, grants []Row) map[account]uint64 {
 	for changed := true; changed; {
 		changed = false
 		for _, grant := range grants {
-			who, from := account{grant["user"], grant["host"]}, account{grant["from_user"], grant["from_host"]}
+			who := account{grant["user"], grant["host"]}
+			from := account{grant["from_user"], grant["from_host"]}
 			more := access[who] | access[from]
 			if from.user == "" { // It may be the proxy of any account.
 				more |= privilegeReadOnlyAdmin
 			}
 			if more != access[who] {
-				access[who], changed = more, true
+				access[who] = more
+				changed = true
 			}
 		}
 	}

@@ -110,7 +110,8 @@ func (r Row) MayCommit() bool {
 // AllAppliersLocked reports whether every applier thread that has work waits for a lock. If one is running, the others
 // may be waiting for its locks, and terminating clients would not help.
 func AllAppliersLocked(sessions []Row, rowWaits int) bool {
-	busy, tableWaits := 0, 0
+	busy := 0
+	tableWaits := 0
 	for _, s := range sessions {
 		switch state := s["state"]; {
 		case s["user"] != "system user" || s["command"] == "Daemon" || s["command"] == "Slave_IO":

@@ -93,7 +93,8 @@ func (s *Session) PollReplica(ctx context.Context, confirmed *time.Time) (Replic
 		if err != nil {
 			return ReplicaStatus{}, fmt.Errorf("query the replication status: %w", err)
 		}
-		if *confirmed = (time.Time{}); status["value"] == "ON" {
+		*confirmed = (time.Time{})
+		if status["value"] == "ON" {
 			*confirmed = clock.Now()
 		}
 	}
@@ -123,14 +124,16 @@ func (s *Session) PollReplica(ctx context.Context, confirmed *time.Time) (Replic
 	if found["master_log_file"] == found["relay_master_log_file"] {
 		r.PendingBytes = min(r.PendingBytes, found.number("read_master_log_pos")-found.number("exec_master_log_pos"))
 	}
-	if r.Received, err = binlog.ParsePosition(found["gtid_io_pos"]); err != nil {
+	r.Received, err = binlog.ParsePosition(found["gtid_io_pos"])
+	if err != nil {
 		return ReplicaStatus{}, fmt.Errorf("query the replication status: %w", err)
 	}
 	master, _ := strconv.ParseUint(found["master_server_id"], 10, 32)
 	r.PrimaryID = uint32(master)
 	for _, thread := range []string{"io", "sql"} {
 		if code, _ := strconv.Atoi(found["last_"+thread+"_errno"]); code != 0 && r.Code == 0 {
-			r.Code, r.LastError = code, found["last_"+thread+"_error"]
+			r.Code = code
+			r.LastError = found["last_"+thread+"_error"]
 		}
 	}
 	return r, nil

@@ -66,7 +66,8 @@ func (b *backfill) reopen(ctx context.Context, from pgwal.LSN) error {
 		return err
 	}
 	files = slices.DeleteFunc(files, func(f walFile) bool { return f.begin < from || !b.isInherited(f) })
-	size, oldest := pgwal.LSN(b.segmentSize), b.inheritedEnd()
+	size := pgwal.LSN(b.segmentSize)
+	oldest := b.inheritedEnd()
 	for _, file := range slices.Backward(files) {
 		if file.begin+size == oldest {
 			oldest = file.begin
@@ -163,8 +164,10 @@ func (b *backfill) skipRefused(ctx context.Context, file walFile) error {
 		return err
 	}
 	refused := b.newGap(file.begin, file.begin+pgwal.LSN(b.segmentSize))
-	refused.Refused, refused.Unchecked = true, b.source.Command == ""
-	skipped, next := []walFile{file}, b.source.findSegment(b.history, refused.End.At).name
+	refused.Refused = true
+	refused.Unchecked = b.source.Command == ""
+	skipped := []walFile{file}
+	next := b.source.findSegment(b.history, refused.End.At).name
 	err = b.keeper.updateRecord(b.server, func(r *record) {
 		last := len(r.Gaps) - 1
 		if last < 0 || !r.Gaps[last].Refused || r.Gaps[last].First != next {

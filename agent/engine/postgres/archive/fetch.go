@@ -36,7 +36,8 @@ func (b *batch) fetchSegment(ctx context.Context, seg segment) error {
 		if err := errors.Join(wal.Sync(draft), markArchived(wal, seg.name)); err != nil {
 			return err
 		}
-		if b.done += int64(b.SegmentSize); b.Report != nil {
+		b.done += int64(b.SegmentSize)
+		if b.Report != nil {
 			b.Report(engine.Progress{
 				Step: "catch-up", Done: b.done, Total: max(b.done, b.total), Detail: "fetching WAL from the archive",
 			})

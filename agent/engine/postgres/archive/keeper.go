@@ -127,7 +127,8 @@ func (k *Keeper) loadRecord(s server) record {
 func (k *Keeper) updateRecord(s server, change func(*record)) error {
 	k.recording.Lock()
 	defer k.recording.Unlock()
-	before, after := readRecord(k.Inst), k.loadRecord(s)
+	before := readRecord(k.Inst)
+	after := k.loadRecord(s)
 	change(&after)
 	if after.Unarchived == before.Unarchived && after.Pushed == before.Pushed && slices.Equal(after.Gaps, before.Gaps) {
 		return nil

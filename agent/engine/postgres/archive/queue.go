@@ -58,7 +58,7 @@ func FillSkipped(ctx context.Context, in *instance.Instance, ask sqlconn.QueryFu
 	defer wal.Close()
 	for _, name := range names {
 		text, err := wal.Root.ReadFile(name)
-		if errors.Is(err, fs.ErrNotExist) || err == nil && !strings.HasSuffix(string(text), "\n") {
+		if errors.Is(err, fs.ErrNotExist) || (err == nil && !strings.HasSuffix(string(text), "\n")) {
 			err = wal.Write(name, []byte(placeholder), 0o600, true)
 		} else {
 			err = wal.Sync(name)
@@ -143,13 +143,14 @@ func (q *Queue) sendPending(ctx context.Context, s Source, status *dbuser.Files)
 		if ctx.Err() != nil {
 			break
 		}
-		if len(text) > 0 || s.Command == "" && status.Has(name+done) {
+		if len(text) > 0 || (s.Command == "" && status.Has(name+done)) {
 			continue
 		}
 		if err := errors.Join(status.Remove(name+done), status.Write(name+ready, nil, 0o600, true)); err != nil {
 			return changed, err
 		}
-		q.sent, changed = append(q.sent, name), true
+		q.sent = append(q.sent, name)
+		changed = true
 	}
 	return changed, nil
 }

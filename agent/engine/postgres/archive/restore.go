@@ -88,7 +88,8 @@ func awaitStall(ctx context.Context, measure func() int64) error {
 		}
 		idle += sizeInterval
 		if size := measure(); size != last {
-			last, idle = size, 0
+			last = size
+			idle = 0
 		}
 	}
 	return fmt.Errorf("it has written nothing for %v", stallTimeout)

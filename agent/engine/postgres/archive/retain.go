@@ -37,7 +37,8 @@ func (k *Keeper) retain(ctx context.Context, r *postmaster.Run, ask sqlconn.Quer
 	current := s.end.At - s.end.At%pgwal.LSN(s.segmentSize)
 	from := k.loadRecord(s).Unarchived
 	if from == 0 { // Until the primary answers, no segment is known to be archived.
-		from, k.askedIn = current, ""
+		from = current
+		k.askedIn = ""
 		for _, file := range files {
 			from = min(from, file.begin)
 		}
@@ -47,7 +48,8 @@ func (k *Keeper) retain(ctx context.Context, r *postmaster.Run, ask sqlconn.Quer
 		if reported, err := k.askPrimary(ctx, s); err != nil {
 			k.Inst.Log.DebugContext(ctx, "could not read the primary's archiving backlog", slog.Any("error", err))
 		} else {
-			from, k.askedIn = reported, r.ID
+			from = reported
+			k.askedIn = r.ID
 		}
 	}
 	// A rewind or a time as primary leaves other statuses, which a promotion would turn into duplicates.

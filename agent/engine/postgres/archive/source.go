@@ -149,7 +149,8 @@ func (s Source) withSegment(ctx context.Context, seg segment, use func(wal *dbus
 
 // ReadRange returns archived WAL from within one segment.
 func (s Source) ReadRange(ctx context.Context, h pgwal.History, start, end pgwal.LSN) ([]byte, error) {
-	seg, text := s.findSegment(h, start), make([]byte, end-start)
+	seg := s.findSegment(h, start)
+	text := make([]byte, end-start)
 	return text, s.withSegment(ctx, seg, func(wal *dbuser.Files, draft string) error {
 		f, err := wal.Root.Open(draft)
 		if err != nil {

@@ -71,7 +71,9 @@ func (t *Timelines) Scan(ctx context.Context, r *postmaster.Run, ask sqlconn.Que
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.run, t.scannedAt, t.highest = r.ID, clock.Now(), max(t.highest, found)
+	t.run = r.ID
+	t.scannedAt = clock.Now()
+	t.highest = max(t.highest, found)
 	return found
 }
 
@@ -88,7 +90,8 @@ func (t *Timelines) scanArchive(ctx context.Context, ask sqlconn.QueryFunc) (uin
 	}
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
-	found, source := uint32(0), Source{Inst: t.Inst, Command: rows[0].Text(0), Dir: t.Inst.Cfg.DataDir}
+	found := uint32(0)
+	source := Source{Inst: t.Inst, Command: rows[0].Text(0), Dir: t.Inst.Cfg.DataDir}
 	for n := uint32(timeline) + 1; n <= uint32(timeline)+maxArchivedTimelines; n++ {
 		text, err := source.readFile(ctx, pgwal.HistoryName(n))
 		if err != nil || len(text) == 0 {

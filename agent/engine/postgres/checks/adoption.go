@@ -142,7 +142,7 @@ func coversHost(ctx context.Context, addresses, want string) bool {
 	// A name may resolve to IPv4 and IPv6 addresses, and hosts rarely listen on all of them.
 	return slices.ContainsFunc(wanted, func(address string) bool {
 		ip := net.ParseIP(address)
-		return served[address] || ip != nil && (ip.To4() != nil && served["0.0.0.0"] || ip.To4() == nil && served["::"])
+		return served[address] || (ip != nil && ((ip.To4() != nil && served["0.0.0.0"]) || (ip.To4() == nil && served["::"])))
 	})
 }
 

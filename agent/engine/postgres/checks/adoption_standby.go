@@ -33,7 +33,10 @@ func (ch *Checker) FitToAdoptStandby(ctx context.Context, ask sqlconn.QueryFunc)
 		wanted[s.Name] = s.Value
 	}
 	for _, row := range rows {
-		name, has, needsRestart, onCommandLine := row.Text(0), row.Text(1), row.Bool(2), row.Bool(3)
+		name := row.Text(0)
+		has := row.Text(1)
+		needsRestart := row.Bool(2)
+		onCommandLine := row.Bool(3)
 		switch want, fixed := wanted[name]; {
 		case onCommandLine && pgconf.ControlsRecovery(name):
 			return name + " is set on its command line", nil

@@ -42,7 +42,8 @@ func listCommands(uid int) ([]command, error) {
 		if gone != nil || !slices.Contains([]int{0, uid}, dbuser.Of(info, dbuser.User{}).UID) {
 			continue
 		}
-		if c.args = c.readList("cmdline"); len(c.args) > 0 { // A zombie has none.
+		c.args = c.readList("cmdline")
+		if len(c.args) > 0 { // A zombie has none.
 			found = append(found, c)
 		}
 	}

@@ -37,8 +37,8 @@ type RejoinFiles struct {
 	Visited      int // files and directories
 }
 
-// ScanRejoinFiles finds what the server's user cannot read or write in the data directory, the WAL and the tablespaces. Unless
-// full is set, it leaves out the directories of the databases.
+// ScanRejoinFiles finds what the server's user cannot read or write in the data directory, the WAL and the tablespaces.
+// Unless full is set, it leaves out the directories of the databases.
 func ScanRejoinFiles(ctx context.Context, in *instance.Instance, full bool) (RejoinFiles, error) {
 	roots := []string{"."}
 	if _, err := os.Readlink(in.Path("pg_wal")); err == nil {
@@ -54,11 +54,12 @@ func ScanRejoinFiles(ctx context.Context, in *instance.Instance, full bool) (Rej
 			files.Visited++
 			return !full && bulkDir.MatchString(filepath.Join(root, rel))
 		})
-		files.Inaccessible, failed = append(files.Inaccessible, found...), errors.Join(failed, err)
+		files.Inaccessible = append(files.Inaccessible, found...)
+		failed = errors.Join(failed, err)
 	}
 	files.Inaccessible = slices.DeleteFunc(files.Inaccessible, func(f dbuser.Inaccessible) bool {
 		rel := relativePath(in, f.Path)
-		return f.Readable && !isRewound(rel) || notCopied.MatchString(rel) && !filesys.IsDir(f.Path)
+		return (f.Readable && !isRewound(rel)) || (notCopied.MatchString(rel) && !filesys.IsDir(f.Path))
 	})
 	return files, failed
 }
@@ -86,7 +87,8 @@ func FileWarnings(in *instance.Instance, found []dbuser.Inaccessible) (all []eng
 				paths = append(paths, strings.ToValidUTF8(f.Path, "?"))
 			}
 		}
-		if slices.Sort(paths); len(paths) > 0 {
+		slices.Sort(paths)
+		if len(paths) > 0 {
 			all = append(all, warning.RejoinFiles.With(fmt.Sprintf("user %s cannot %s %s, so %s", in.User.Name, kind.verb,
 				engine.JoinFew(slices.Compact(paths)), kind.effect),
 				"move that out of the database's directories, or give "+in.User.Name+" access"))

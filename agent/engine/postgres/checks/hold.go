@@ -52,8 +52,8 @@ func LogicalReleased(inst *instance.Instance) []pgconf.Setting {
 	return []pgconf.Setting{{Name: standbySlots}}
 }
 
-// LogicalSettings returns the settings that go with a value of synchronous_standby_names. Both must be loaded in one reload.
-// A release runs no query, so that it works on a server that refuses logins.
+// LogicalSettings returns the settings that go with a value of synchronous_standby_names. Both must be loaded in one
+// reload. A release runs no query, so that it works on a server that refuses logins.
 func LogicalSettings(
 	ctx context.Context, inst *instance.Instance, r *postmaster.Run, ask sqlconn.QueryFunc, commits string,
 ) ([]pgconf.Setting, error) {
@@ -67,8 +67,8 @@ func LogicalSettings(
 	return []pgconf.Setting{{Name: standbySlots, Value: slot}}, nil
 }
 
-// NeedsLogicalHold reports whether a standby has failover slots whose consumers would not wait after a promotion. A server
-// starts without [LogicalSettings], which depend on a query.
+// NeedsLogicalHold reports whether a standby has failover slots whose consumers would not wait after a promotion. A
+// server starts without [LogicalSettings], which depend on a query.
 func NeedsLogicalHold(ctx context.Context, inst *instance.Instance, ask sqlconn.QueryFunc) (bool, error) {
 	if !HasFailoverSlots(inst) {
 		return false, nil

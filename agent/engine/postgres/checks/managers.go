@@ -73,8 +73,8 @@ func (c *ManagerConflict) Warnings() []engine.Warning {
 	return []engine.Warning{warning.OtherManager.With(c.Text, c.Remedy)}
 }
 
-// FindManagerConflict returns nil unless another manager controls the instance. A daemon whose data directory is unknown
-// counts if the instance has its traces.
+// FindManagerConflict returns nil unless another manager controls the instance. A daemon whose data directory is
+// unknown counts if the instance has its traces.
 func FindManagerConflict(in *instance.Instance) *ManagerConflict {
 	commands, err := listCommands(in.User.UID)
 	if err != nil {
@@ -83,8 +83,9 @@ func FindManagerConflict(in *instance.Instance) *ManagerConflict {
 	for _, m := range listManagers() {
 		for _, c := range commands {
 			dir, is := m.identify(c)
-			if is && (dir == "" && m.hasTraces(in) || dir != "" && c.isSamePath(dir, in.Cfg.DataDir)) {
-				return &ManagerConflict{Text: fmt.Sprintf("%s (process %d) manages %s", m.name, c.pid, in.Cfg.DataDir), Remedy: m.stop}
+			if is && ((dir == "" && m.hasTraces(in)) || (dir != "" && c.isSamePath(dir, in.Cfg.DataDir))) {
+				return &ManagerConflict{Text: fmt.Sprintf("%s (process %d) manages %s", m.name, c.pid, in.Cfg.DataDir),
+					Remedy: m.stop}
 			}
 		}
 	}

@@ -67,11 +67,13 @@ var linkedDir = regexp.MustCompile(`^(pg_wal|pg_tblspc/\d+)/`)
 // FindRewindObstacle returns why pg_rewind would fail after it has begun to change this host's data, or "".
 func (s RejoinSource) FindRewindObstacle(ctx context.Context, in *instance.Instance) (string, error) {
 	files, err := ScanRejoinFiles(ctx, in, true)
-	denied, blocked := map[string]bool{}, ""
+	denied := map[string]bool{}
+	blocked := ""
 	for _, f := range files.Inaccessible {
 		rel := relativePath(in, f.Path)
 		// A file that the primary lacks is only deleted, for which its directory counts.
-		if denied[rel] = isRewound(rel); denied[rel] && filesys.IsDir(f.Path) {
+		denied[rel] = isRewound(rel)
+		if denied[rel] && filesys.IsDir(f.Path) {
 			blocked = rel
 		}
 	}

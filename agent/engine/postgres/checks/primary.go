@@ -20,7 +20,9 @@ type LogicalChecker struct {
 }
 
 // Warnings checks a primary or a standby. On a server that the agent controls, it also speeds up slot synchronization.
-func (c LogicalChecker) Warnings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
+func (c LogicalChecker) Warnings(
+	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
 	rows, err := ask(ctx, "select pg_is_in_recovery()")
 	synchronizes := HasFailoverSlots(c.Instance) && r.Governed()
 	switch {
@@ -57,7 +59,9 @@ func listSlots(ctx context.Context, ask sqlconn.QueryFunc) (slotNames, error) {
 	return found, err
 }
 
-func (c LogicalChecker) checkPrimary(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
+func (c LogicalChecker) checkPrimary(
+	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
 	found, err := listSlots(ctx, ask)
 	if err != nil {
 		return nil, err
@@ -94,7 +98,9 @@ func checkHold(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([
 	if err != nil {
 		return nil, err
 	}
-	has, wanted, overridden := rows[0].Text(0), awaitedSlot(rows[0].Text(1)), rows[0].Bool(2)
+	has := rows[0].Text(0)
+	wanted := awaitedSlot(rows[0].Text(1))
+	overridden := rows[0].Bool(2)
 	if has == wanted && !overridden {
 		return nil, nil
 	}

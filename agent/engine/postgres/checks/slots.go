@@ -58,9 +58,11 @@ func (s SlotState) Warning() engine.Warning {
 	warn := func(kind *warning.Kind, remedy, format string, args ...any) engine.Warning {
 		return kind.With(fmt.Sprintf(format, args...), remedy)
 	}
-	who, remedy := "which is disconnected", "bring the mirror back"
+	who := "which is disconnected"
+	remedy := "bring the mirror back"
 	if s.Active {
-		who, remedy = "which is connected but lagging", "find out why the mirror is slow"
+		who = "which is connected but lagging"
+		remedy = "find out why the mirror is slow"
 	}
 	keeps := fmt.Sprintf("slot %s keeps %s of WAL for the mirror, %s", s.Name, engine.Bytes(s.Held), who)
 	switch {
@@ -82,7 +84,7 @@ func (s SlotState) Warning() engine.Warning {
 			"WAL, and the mirror must then be cloned again", keeps, s.boundText())
 	case s.Bound < 0:
 		text := "max_slot_wal_keep_size is -1, so a long outage of the mirror fills this primary's disk"
-		if s.Held > slotUnbounded || s.Disk > 0 && float64(s.Held) > slotDisk*float64(s.Disk) {
+		if s.Held > slotUnbounded || (s.Disk > 0 && float64(s.Held) > slotDisk*float64(s.Disk)) {
 			text = fmt.Sprintf("%s, and %s are free on the disk: %s", keeps, engine.Bytes(s.Free), text)
 		}
 		return warn(warning.SlotLimitUnsafe, limitRemedy, "%s", text)
@@ -160,7 +162,8 @@ func (ch *Checker) ListSlots(ctx context.Context, ask sqlconn.QueryFunc, receive
 		s.Keep = s.Name == slots.Keep
 		s.Automatic = strings.HasSuffix(row.Text(6), "/"+pgconf.SlotsFile)
 		if known {
-			s.Disk, s.Free = int64(disk.Blocks)*disk.Frsize, int64(disk.Bavail)*disk.Frsize
+			s.Disk = int64(disk.Blocks) * disk.Frsize
+			s.Free = int64(disk.Bavail) * disk.Frsize
 		}
 		list = append(list, s)
 	}

@@ -69,7 +69,8 @@ func (c *Checker) Check(ctx context.Context, before *Inventory) Result {
 	if damage := cmp.Or(RecordedLoss(c.Inst), FindFileDamage(c.Inst)); damage != nil {
 		return Result{Damage: damage}
 	}
-	began, stamp := clock.Now(), stampDirs(c.Inst)
+	began := clock.Now()
+	stamp := stampDirs(c.Inst)
 	isConcluded := c.last.isConcluded()
 	pause := max(recheckInterval, idleFactor*c.took)
 	if stamp != c.stamp || !c.last.Passed {
@@ -77,7 +78,8 @@ func (c *Checker) Check(ctx context.Context, before *Inventory) Result {
 	}
 	switch {
 	case isConcluded && c.ended.IsZero(): // The result was taken over.
-		c.stamp, c.ended = stamp, began
+		c.stamp = stamp
+		c.ended = began
 		return c.last
 	case isConcluded && began.Sub(c.ended) < pause:
 		return c.last
@@ -94,7 +96,8 @@ func (c *Checker) Check(ctx context.Context, before *Inventory) Result {
 	if result.Passed && result.Obstacle == nil {
 		c.uncompared = nil
 	}
-	c.stamp, c.ended = stamp, clock.Now()
+	c.stamp = stamp
+	c.ended = clock.Now()
 	c.took, c.lastTook = min(c.ended.Sub(began), c.lastTook), c.ended.Sub(began)
 	if result.isConcluded() || !isConcluded { // An obstacle takes no conclusion back.
 		c.last = result

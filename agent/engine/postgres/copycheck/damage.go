@@ -89,7 +89,7 @@ func SuggestsDamage(err error) bool {
 	// Extensions, locales and settings can refuse a login with any code, so here the burden of proof is reversed.
 	const dataCorrupted, indexCorrupted = "XX001", "XX002"
 	return sqlconn.ServerFault(err) || reported.Code == dataCorrupted || reported.Code == indexCorrupted ||
-		reported.Routine == "ValidatePgVersion" || strings.HasSuffix(reported.File, "cache.c") && !isHarmless(reported.Code)
+		reported.Routine == "ValidatePgVersion" || (strings.HasSuffix(reported.File, "cache.c") && !isHarmless(reported.Code))
 }
 
 // isHarmless reports whether a statement can fail with this SQLSTATE on intact data: it is transient, or concerns the

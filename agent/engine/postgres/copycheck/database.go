@@ -60,7 +60,8 @@ func (c *Checker) listDatabases(ctx context.Context) (names []string, err error)
 	defer sqlconn.CloseConn(ctx, conn)
 	rows, err := sqlconn.Query(ctx, conn, databasesSQL)
 	for _, row := range rows {
-		names, c.primary = append(names, row.Text(0)), ""
+		names = append(names, row.Text(0))
+		c.primary = ""
 		if row.Text(1) != "" {
 			c.primary = net.JoinHostPort(row.Text(1), row.Text(2))
 		}
@@ -130,7 +131,7 @@ func (c *Checker) findLostFiles(
 		head, err := readHead(c.Inst.Path(path))
 		if err != nil {
 			c.denied = cmp.Or(c.denied, fmt.Errorf("user %s cannot use the file of %s: %w", c.Inst.User.Name, r.name, err))
-		} else if !r.fits(head) || r.hasOldFile() && before.lacks(path) {
+		} else if !r.fits(head) || (r.hasOldFile() && before.lacks(path)) {
 			lost[path] = r
 		}
 		return nil

@@ -85,10 +85,14 @@ func (r relation) fits(f fileHead) bool {
 	// The offsets are those of PageHeaderData and BTMetaPageData.
 	const layoutVersion, bTreeMagic, leastSegmentSize = 4, 0x053162, 1 << 30
 	short := func(at int) int64 { return int64(binary.NativeEndian.Uint16(f.bytes[at:])) }
-	lower, upper, special, sizeAndVersion := short(12), short(14), short(16), short(18)
+	lower := short(12)
+	upper := short(14)
+	special := short(16)
+	sizeAndVersion := short(18)
 	if lower > upper || upper > special || special > r.pageSize || sizeAndVersion != r.pageSize|layoutVersion {
 		return false
 	}
-	magic, root := binary.NativeEndian.Uint32(f.bytes[24:]), int64(binary.NativeEndian.Uint32(f.bytes[32:]))
-	return !r.isBTree || magic == bTreeMagic && (root*r.pageSize < f.size || f.size >= leastSegmentSize)
+	magic := binary.NativeEndian.Uint32(f.bytes[24:])
+	root := int64(binary.NativeEndian.Uint32(f.bytes[32:]))
+	return !r.isBTree || (magic == bTreeMagic && (root*r.pageSize < f.size || f.size >= leastSegmentSize))
 }

@@ -42,7 +42,8 @@ func New(inst *instance.Instance) engine.Examiner {
 
 func newExaminer(inst *instance.Instance) *examiner {
 	x := &examiner{Checker: &checks.Checker{Instance: inst}, compared: drift.New(inst)}
-	x.acting, x.checking = instance.NewSession(inst), instance.NewSession(inst)
+	x.acting = instance.NewSession(inst)
+	x.checking = instance.NewSession(inst)
 	x.checking.Inherits = "synchronous_commit"
 	return x
 }
@@ -153,9 +154,11 @@ func (x *examiner) readSetting(ctx context.Context, name string) (string, error)
 
 // bytesText formats a human-readable size.
 func bytesText(n uint64) string {
-	value, unit := float64(n), 0
+	value := float64(n)
+	unit := 0
 	for value >= 1000 && unit < 4 {
-		value, unit = value/1000, unit+1
+		value = value / 1000
+		unit = unit + 1
 	}
 	if unit == 0 {
 		return fmt.Sprintf("%d bytes", n)

@@ -25,7 +25,8 @@ func (x *examiner) checkHosts(ctx context.Context, partner engine.Partner) {
 		x.Bad(name, "see the message", "%s", firstLine(err))
 		return
 	}
-	own.Host, own.Pair = partner.Self, partner.Pair
+	own.Host = partner.Self
+	own.Pair = partner.Pair
 	found := own.LocalProblems()
 	if len(partner.Description) > 0 {
 		found = drift.FindDifferences(own, partner)

@@ -54,7 +54,8 @@ func (x *examiner) programVersion(ctx context.Context) (string, error) {
 }
 
 func (x *examiner) checkDirectories(data engine.Data, why string) {
-	dir, parent := x.Cfg.DataDir, filepath.Dir(x.Cfg.DataDir)
+	dir := x.Cfg.DataDir
+	parent := filepath.Dir(x.Cfg.DataDir)
 	switch data {
 	case engine.DataPresent:
 		x.Good("data", "a database is in %s", dir)

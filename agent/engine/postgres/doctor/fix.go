@@ -187,7 +187,8 @@ func (m *fixer) fixRole(ctx context.Context) {
 
 // createRole creates the role with the password from the password file, generating one if needed.
 func (m *fixer) createRole(ctx context.Context, role string) {
-	create, drop := "create role "+role+" login replication", "drop role "+role
+	create := "create role " + role + " login replication"
+	drop := "drop role " + role
 	if m.Cfg.ReplicationPassfile == "" {
 		m.applySQL(ctx, "create the replication role without a password (replication_passfile is not set)", create, drop)
 		return
@@ -222,7 +223,8 @@ func (m *fixer) fixSecrets(ctx context.Context) {
 		if name == "" || err != nil || !info.Mode().IsRegular() {
 			continue
 		}
-		if before, err := filesys.ReadAttributes(name); err == nil && !m.dry && (before.Mode&0o077 != 0 || before.UID != m.User.UID) {
+		if before, err := filesys.ReadAttributes(name); err == nil && !m.dry &&
+			(before.Mode&0o077 != 0 || before.UID != m.User.UID) {
 			engine.RecordUndo(ctx, func(context.Context) error { return before.Apply(name) })
 		}
 		if info.Mode().Perm()&0o077 != 0 {

@@ -88,7 +88,8 @@ func (m *fixer) fileSettings(ctx context.Context) (fileSettings, error) {
 	rows, err := m.query(ctx, `select lower(name), setting, sourcefile, sourceline from pg_file_settings
 		where name is not null order by seqno`)
 	for _, row := range rows {
-		name, file := row.Text(0), row.Text(2)
+		name := row.Text(0)
+		file := row.Text(2)
 		if filesys.SameFile(file, m.needsFile()) {
 			s.own[name] = row.Text(1)
 		}
@@ -113,7 +114,7 @@ func (s fileSettings) checkOverridden(names []string, file string) error {
 func (m *fixer) judgeHints(ctx context.Context) func(string) (engine.Grade, string) {
 	c, err := m.ReadControl(ctx, m.Cfg.DataDir)
 	return func(v string) (engine.Grade, string) {
-		return gradeIf(v == "on" || err == nil && c.Rewindable, engine.Weak), ""
+		return gradeIf(v == "on" || (err == nil && c.Rewindable), engine.Weak), ""
 	}
 }
 
@@ -133,7 +134,8 @@ func (m *fixer) writeNeeds(ctx context.Context, set []pgconf.Setting) error {
 	name := m.needsFile()
 	have, err := m.ReadConfigFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		have, err = []byte("# Written by witness-agent doctor --fix: what the pair needs. Yours to change.\n"), nil
+		have = []byte("# Written by witness-agent doctor --fix: what the pair needs. Yours to change.\n")
+		err = nil
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)

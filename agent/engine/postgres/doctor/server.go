@@ -101,7 +101,8 @@ func (x *examiner) checkNeeds(ctx context.Context) {
 		}
 		check := engine.Check{Name: n.name, Grade: g, Detail: value}
 		if g != engine.Good {
-			check.Detail, check.Do = value+": "+why, n.do
+			check.Detail = value + ": " + why
+			check.Do = n.do
 			if n.want != "" {
 				check.Do = fmt.Sprintf("set it to %s (--fix does); it takes a restart of the server", n.want)
 			}
@@ -269,7 +270,8 @@ func (x *examiner) checkDurable(ctx context.Context) {
 	if !x.copy { // These settings are replicated, and can be changed only on the primary.
 		objects, errObjects = x.DurabilityWarnings(ctx, x.run, x.query)
 	}
-	found, err := append(found, objects...), cmp.Or(errFiles, errServer, errObjects)
+	found = append(found, objects...)
+	err := cmp.Or(errFiles, errServer, errObjects)
 	switch {
 	case err != nil:
 		x.Bad(name, "see the message", "%s", firstLine(err))

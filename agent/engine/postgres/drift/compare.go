@@ -158,7 +158,8 @@ func (d Description) LocalProblems() []Difference {
 	var all []Difference
 	for _, t := range d.Troubles {
 		if t.Code == "" {
-			t.Code, t.Remedy = warning.HostsDiffer.Code, "on "+d.Host+": "+t.Do
+			t.Code = warning.HostsDiffer.Code
+			t.Remedy = "on " + d.Host + ": " + t.Do
 		}
 		all = append(all, Difference{
 			Name: t.Name, Code: t.Code, What: "on " + d.Host + " " + t.What, remedy: t.Remedy, command: t.Command, Host: d.Host,
@@ -190,11 +191,14 @@ func compareWALDisks(with, without Description) []Difference {
 // compareCollations finds missing locales, and collation versions whose sort order could invalidate the other host's
 // indexes.
 func compareCollations(serves, follows Description) []Difference {
-	locales, made, versions := map[string][]string{}, map[string]bool{}, map[[3]string][]string{}
+	locales := map[string][]string{}
+	made := map[string]bool{}
+	versions := map[[3]string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(follows.Collations)) {
 		here := follows.Collations[name]
 		if here.Missing {
-			locales[here.Locale], made[here.Locale] = append(locales[here.Locale], name), here.Made
+			locales[here.Locale] = append(locales[here.Locale], name)
+			made[here.Locale] = here.Made
 		}
 		there, known := serves.Collations[name]
 		if known && there.Version != "" && here.Version != "" && there.Version != here.Version {

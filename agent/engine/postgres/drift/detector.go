@@ -134,7 +134,8 @@ func encodeDescription(d Description) ([]byte, error) {
 	text, err := json.Marshal(d)
 	if err == nil && len(text) > maxDescriptionSize {
 		const remedy = "keep pg_hba.conf the same on both hosts yourself"
-		d.Rules, d.LoadedRules = nil, nil
+		d.Rules = nil
+		d.LoadedRules = nil
 		d.Troubles = append(slices.Clip(d.Troubles), problem{
 			Name: "login rules", Code: warning.CheckFailed.Code, What: "pg_hba.conf is too large to compare", Remedy: remedy,
 			Do: remedy,
@@ -149,7 +150,8 @@ func partnerDescription(partner engine.Partner) (d Description, ok bool) {
 	if partner.Host == "" || json.Unmarshal(partner.Description, &d) != nil {
 		return Description{}, false
 	}
-	d.Host, d.Pair = partner.Host, partner.Pair
+	d.Host = partner.Host
+	d.Pair = partner.Pair
 	return d, true
 }
 
@@ -159,7 +161,9 @@ func FindDifferences(own Description, partner engine.Partner) []Difference {
 	if !ok {
 		return nil
 	}
-	own.Host, own.Pair, own.Accepted = partner.Self, partner.Pair, partner.Accepted
+	own.Host = partner.Self
+	own.Pair = partner.Pair
+	own.Accepted = partner.Accepted
 	if own.Mirror && other.Mirror {
 		// The partner has described itself before its promotion, and "pair restart" has restarted it since.
 		return slices.DeleteFunc(compareHosts(other, own), func(d Difference) bool { return EndsWithRestart(d.Code) })
@@ -191,10 +195,12 @@ func asWarnings(all []Difference, partner engine.Partner) []engine.Warning {
 	for _, d := range all {
 		w := warning.Find(d.Code).With(prefix+cmp.Or(d.summary, d.What), d.remedy)
 		if len(d.command) > maxCommandLength {
-			w.Remedy, d.command = "the doctor prints the command that fixes it", "witness-agent doctor"
+			w.Remedy = "the doctor prints the command that fixes it"
+			d.command = "witness-agent doctor"
 		}
 		if d.command != "" {
-			w.Command, w.CommandHost = d.command, d.Host
+			w.Command = d.command
+			w.CommandHost = d.Host
 		}
 		switch {
 		case d.minor:
@@ -214,7 +220,8 @@ func asWarnings(all []Difference, partner engine.Partner) []engine.Warning {
 // localeUsable reports whether the server can load a locale. The result is cached, because each failure is logged.
 func (c *Detector) localeUsable(ctx context.Context, ask sqlconn.QueryFunc, run, locale string) bool {
 	if c.triedOf != run+c.localesOf {
-		c.triedOf, c.tried = run+c.localesOf, map[string]bool{}
+		c.triedOf = run + c.localesOf
+		c.tried = map[string]bool{}
 	}
 	usable, known := c.tried[locale]
 	if !known {
@@ -231,7 +238,8 @@ func (c *Detector) localeUsable(ctx context.Context, ask sqlconn.QueryFunc, run,
 // the content at the last reload is cached. Edits without effect are ignored.
 func (c *Detector) inForce(run, name, content string, changed bool) bool {
 	if c.run != run || c.read == nil {
-		c.run, c.read = run, map[string]string{}
+		c.run = run
+		c.read = map[string]string{}
 	}
 	if !changed {
 		c.read[name] = content
@@ -246,7 +254,8 @@ const addressesInterval = time.Minute
 
 func (c *Detector) cachedAddresses(ctx context.Context, advertise string) []string {
 	if c.named.all == nil || clock.Now().Sub(c.named.at) > addressesInterval {
-		c.named.all, c.named.at = ownAddresses(ctx, advertise), clock.Now()
+		c.named.all = ownAddresses(ctx, advertise)
+		c.named.at = clock.Now()
 	}
 	return c.named.all
 }
@@ -267,7 +276,8 @@ func (c *Detector) installedLocales(ctx context.Context) []string {
 		return c.localesThere
 	}
 	out, _ := exec.CommandContext(ctx, "locale", "-a").Output()
-	c.localesOf, c.localesThere = stamp, nil
+	c.localesOf = stamp
+	c.localesThere = nil
 	for line := range strings.Lines(string(out)) {
 		c.localesThere = append(c.localesThere, plainLocale(strings.TrimSpace(line)))
 	}

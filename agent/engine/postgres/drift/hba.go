@@ -108,7 +108,7 @@ func clientRules(d Description) []authRule {
 	had := map[string]bool{}
 	for _, r := range d.Rules {
 		own := len(r.Users) == 1 && (r.Users[0] == d.Role ||
-			r.Type == "local" && r.Users[0] == d.Place.Super && slices.Equal(r.Databases, []string{"replication"}))
+			(r.Type == "local" && r.Users[0] == d.Place.Super && slices.Equal(r.Databases, []string{"replication"})))
 		if text := r.String(); !own && !had[text] {
 			had[text] = true
 			r.prefix, _ = netip.ParsePrefix(r.network())
@@ -162,10 +162,12 @@ func (d Description) inForce() Description {
 
 // compareRuleFiles returns what to change on the mirror, and then what to change on the primary.
 func compareRuleFiles(serves, follows Description, lockouts []lockout) []Difference {
-	want, have := clientRules(serves), clientRules(follows)
+	want := clientRules(serves)
+	have := clientRules(follows)
 	same := sameRules(want, have, serves, follows)
 	at, back := pairUp(len(want), len(have), same)
-	missing, extra := effectiveUnmatched(want, at), effectiveUnmatched(have, back)
+	missing := effectiveUnmatched(want, at)
+	extra := effectiveUnmatched(have, back)
 	refuses := func(j int) bool {
 		return extra[j] && (have[j].Method == reject || slices.ContainsFunc(lockouts, func(l lockout) bool {
 			return l.blocker != nil && l.blocker.String() == have[j].String()
@@ -196,7 +198,7 @@ func compareRuleFiles(serves, follows Description, lockouts []lockout) []Differe
 		e := edit{from: want, to: have, source: serves, target: follows,
 			common: commonSubsequence(len(want), len(have), same)}
 		e.insert = func(i int) bool { return missing[i] || len(order) > 0 }
-		e.drop = func(j int) bool { return refuses(j) || back[j] >= 0 && len(order) > 0 }
+		e.drop = func(j int) bool { return refuses(j) || (back[j] >= 0 && len(order) > 0) }
 		all = append(all, e.difference(here))
 	}
 	if len(lacks) > 0 {
@@ -242,7 +244,8 @@ func otherOrder(want, have []authRule, at []int) (pairs [][2]authRule) {
 func sameRules(want, have []authRule, serves, follows Description) func(i, j int) bool {
 	texts := func(rules []authRule, own, partner Description) (plain, roles []string) {
 		for _, r := range rules {
-			plain, roles = append(plain, r.String()), append(roles, r.hostNeutralText(own, partner))
+			plain = append(plain, r.String())
+			roles = append(roles, r.hostNeutralText(own, partner))
 		}
 		return plain, roles
 	}
@@ -253,7 +256,8 @@ func sameRules(want, have []authRule, serves, follows Description) func(i, j int
 
 // pairUp maps each element of two lists to the index of its equal in the other list, or to -1.
 func pairUp(first, second int, same func(i, j int) bool) (at, back []int) {
-	at, back = make([]int, first), make([]int, second)
+	at = make([]int, first)
+	back = make([]int, second)
 	for j := range back {
 		back[j] = -1
 	}
@@ -261,7 +265,8 @@ func pairUp(first, second int, same func(i, j int) bool) (at, back []int) {
 		at[i] = -1
 		for j := range back {
 			if back[j] < 0 && same(i, j) {
-				at[i], back[j] = j, i
+				at[i] = j
+				back[j] = i
 				break
 			}
 		}
@@ -364,7 +369,9 @@ func commonSubsequence(first, second int, same func(i, j int) bool) []int {
 	for i := range at {
 		at[i] = -1
 	}
-	begin, end := 0, 0 // common prefix and suffix, usually everything
+	// Common prefix and suffix, usually everything.
+	begin := 0
+	end := 0
 	for begin < min(first, second) && same(begin, begin) {
 		at[begin] = begin
 		begin++
@@ -373,7 +380,8 @@ func commonSubsequence(first, second int, same func(i, j int) bool) []int {
 		end++
 		at[first-end] = second - end
 	}
-	rows, columns := min(first-begin-end, maxRules), min(second-begin-end, maxRules)
+	rows := min(first-begin-end, maxRules)
+	columns := min(second-begin-end, maxRules)
 	length := make([][]int16, rows+1)
 	for i := range length {
 		length[i] = make([]int16, columns+1)
@@ -390,7 +398,8 @@ func commonSubsequence(first, second int, same func(i, j int) bool) []int {
 		switch {
 		case same(begin+i, begin+j) && length[i][j] == length[i+1][j+1]+1:
 			at[begin+i] = begin + j
-			i, j = i+1, j+1
+			i = i + 1
+			j = j + 1
 		case length[i+1][j] == length[i][j]:
 			i++
 		default:
@@ -415,7 +424,8 @@ func (m userMap) String() string {
 func compareMaps(serves, follows Description) []Difference {
 	var all []Difference
 	for _, pair := range [][2]Description{{follows, serves}, {serves, follows}} {
-		d, lines := pair[0], missingMaps(pair[0], pair[1])
+		d := pair[0]
+		lines := missingMaps(pair[0], pair[1])
 		if len(lines) == 0 {
 			continue
 		}

@@ -155,13 +155,15 @@ func rulesToCopy(primary, own Description) []string {
 		agent := func(r authRule) bool {
 			return r.Type == "local" && r.matchesDatabase(database) && r.matchesUser(own.Place.Super)
 		}
-		mine, theirs := slices.IndexFunc(own.Rules, agent), slices.IndexFunc(primary.Rules, agent)
-		if mine < 0 || theirs < 0 || own.Rules[mine].admitsClientsOf(&primary.Rules[theirs], true) &&
-			own.Rules[mine].Method == primary.Rules[theirs].Method {
+		mine := slices.IndexFunc(own.Rules, agent)
+		theirs := slices.IndexFunc(primary.Rules, agent)
+		if mine < 0 || theirs < 0 || (own.Rules[mine].admitsClientsOf(&primary.Rules[theirs], true) &&
+			own.Rules[mine].Method == primary.Rules[theirs].Method) {
 			continue
 		}
 		r := own.Rules[mine]
-		r.Users, r.Databases = []string{own.Place.Super}, []string{"all"}
+		r.Users = []string{own.Place.Super}
+		r.Databases = []string{"all"}
 		if database == "replication" {
 			r.Databases[0] = database
 		}
@@ -172,7 +174,8 @@ func rulesToCopy(primary, own Description) []string {
 		case r.Shared: // Each agent writes these itself.
 		case r.Secret:
 			// Without a rule in its place, these clients could match a later, weaker one.
-			r.Method, r.Options = reject, nil
+			r.Method = reject
+			r.Options = nil
 			lines = append(lines, fmt.Sprintf("%s # holds a secret on the primary: copy its line %d by hand", r, r.Line))
 		case !slices.Contains(lines, r.text()):
 			lines = append(lines, r.text())

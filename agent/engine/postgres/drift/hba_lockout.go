@@ -62,7 +62,7 @@ func (r *authRule) matchesType(sample string) bool {
 	case r.Type == "hostnogssenc":
 		return sample != "hostgssenc"
 	default:
-		return r.Type == "host" || r.Type == sample || r.Type == "hostnossl" && sample == "hostgssenc"
+		return r.Type == "host" || r.Type == sample || (r.Type == "hostnossl" && sample == "hostgssenc")
 	}
 }
 
@@ -74,7 +74,7 @@ func nameSamples(names []string) []string {
 }
 
 func (r *authRule) matchesDatabase(name string) bool {
-	return slices.Contains(r.Databases, name) || name != "replication" && slices.Contains(r.Databases, "all")
+	return slices.Contains(r.Databases, name) || (name != "replication" && slices.Contains(r.Databases, "all"))
 }
 
 func (r *authRule) matchesUser(name string) bool {
@@ -115,17 +115,22 @@ func (r *authRule) matchesAddress(sample string) bool {
 
 // findLockouts returns one lockout for each rule of the mirror that causes any, and one for clients that match no rule.
 func findLockouts(serves, follows Description) []lockout {
-	want, have := clientRules(serves), clientRules(follows)
+	want := clientRules(serves)
+	have := clientRules(follows)
 	// Equal rules become the same pointer, so that the search can skip whatever both hosts treat alike.
 	at, _ := pairUp(len(want), len(have), sameRules(want, have, serves, follows))
-	primary, mirror := make([]*authRule, len(want)), make([]*authRule, len(have))
+	primary := make([]*authRule, len(want))
+	mirror := make([]*authRule, len(have))
 	origin := map[*authRule]*authRule{}
 	for j := range have {
-		mirror[j], origin[&have[j]] = &have[j], &have[j]
+		mirror[j] = &have[j]
+		origin[&have[j]] = &have[j]
 	}
 	for i, j := range at {
-		if primary[i] = &want[i]; j >= 0 {
-			mirror[j], origin[&want[i]] = &want[i], &have[j]
+		primary[i] = &want[i]
+		if j >= 0 {
+			mirror[j] = &want[i]
+			origin[&want[i]] = &have[j]
 		}
 	}
 	var found []lockout
@@ -158,7 +163,8 @@ func searchConnections(
 		visit(connection, primary[0], decides)
 		return
 	}
-	property, seen := properties[len(connection)], map[string]bool{}
+	property := properties[len(connection)]
+	seen := map[string]bool{}
 	for _, r := range slices.Concat(primary, mirror) {
 		for _, sample := range property.samples(r) {
 			if seen[sample] {
@@ -198,7 +204,7 @@ func isShadowed(rules []authRule, i int) bool {
 	return slices.ContainsFunc(rules[:i], func(earlier authRule) bool {
 		if slices.ContainsFunc(r.Users, func(name string) bool { return !earlier.matchesUser(name) }) ||
 			slices.ContainsFunc(r.Databases, func(name string) bool { return !earlier.matchesDatabase(name) }) ||
-			earlier.prefix.IsValid() && r.prefix.IsValid() && !earlier.prefix.Overlaps(r.prefix) {
+			(earlier.prefix.IsValid() && r.prefix.IsValid() && !earlier.prefix.Overlaps(r.prefix)) {
 			return false // The usual case, and much cheaper than the search.
 		}
 		covered := true

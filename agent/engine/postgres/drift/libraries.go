@@ -114,8 +114,8 @@ func librariesIn(list string) []string {
 
 // installedFilesDiffer reports whether one host has a file that the other lacks.
 func installedFilesDiffer(own, partner Description) bool {
-	return partner.Installed != nil && !slices.Equal(own.Installed, partner.Installed) ||
-		partner.Files != nil && !maps.EqualFunc(own.Files, partner.Files, func(_, _ string) bool { return true })
+	return (partner.Installed != nil && !slices.Equal(own.Installed, partner.Installed)) ||
+		(partner.Files != nil && !maps.EqualFunc(own.Files, partner.Files, func(_, _ string) bool { return true }))
 }
 
 const (
@@ -148,7 +148,7 @@ func (c *Detector) scanDatabases(ctx context.Context, r *postmaster.Run, ask sql
 	for _, name := range names {
 		scan := scans[name]
 		due := (urgent || began.Sub(scan.at) >= scanInterval) && clock.Since(began) < scanTimeout
-		if !due && !scan.at.IsZero() || ctx.Err() != nil {
+		if (!due && !scan.at.IsZero()) || ctx.Err() != nil {
 			return
 		}
 		if needs, err := c.needsOf(ctx, r, name); err != nil {

@@ -86,7 +86,9 @@ func (r *reader) reportInvalidLine(file, line, why string) {
 		Name: name, Code: warning.ConfigInvalid.Code, Remedy: "correct that line, then reload", Command: r.d.Place.Reload(),
 	}
 	if mark, fix := detectBOM(file); mark != "" {
-		why, t.Remedy, t.Command = mark, "", fix+" && "+t.Command
+		why = mark
+		t.Remedy = ""
+		t.Command = fix + " && " + t.Command
 	}
 	t.What = fmt.Sprintf("the server would not start again with line %s of %s, and cannot reload that file: %s",
 		line, file, why)
@@ -131,7 +133,9 @@ func (r *reader) readLines(ctx context.Context, view, file string) ([]fileLine, 
 	if err != nil {
 		return nil, err
 	}
-	lines, files, bad := []fileLine{}, []string{file}, false
+	lines := []fileLine{}
+	files := []string{file}
+	bad := false
 	var content strings.Builder
 	for _, row := range rows {
 		l := fileLine{File: file}
@@ -186,7 +190,8 @@ func (r *reader) readRules(ctx context.Context) error {
 	// The file parses, and the server has read it. PostgreSQL never loads an empty file, which is what a reload finds
 	// while an editor saves.
 	if len(r.d.Troubles) == troubles && len(lines) > 0 {
-		loaded.run, loaded.rules = r.run, r.d.Rules
+		loaded.run = r.run
+		loaded.rules = r.d.Rules
 	} else if loaded.run == r.run {
 		r.d.LoadedRules = loaded.rules
 	}
@@ -194,14 +199,16 @@ func (r *reader) readRules(ctx context.Context) error {
 }
 
 func parsedRules(lines []fileLine) []authRule {
-	rules, files := []authRule{}, map[string][]string{}
+	rules := []authRule{}
+	files := map[string][]string{}
 	for _, l := range lines {
 		rule := authRule{Type: l.Type, Databases: l.Database, Users: l.User, Address: l.Address, Mask: l.Netmask,
 			Method: l.Method, File: l.File, Line: l.Line}
 		for _, option := range l.Options {
 			key, value, _ := strings.Cut(option, "=")
 			if !slices.Contains(publicOptions(), key) {
-				option, rule.Secret = key+"="+digest(key, value), true
+				option = key + "=" + digest(key, value)
+				rule.Secret = true
 			}
 			rule.Options = append(rule.Options, option)
 		}

@@ -38,7 +38,9 @@ func (r *reader) inFiles(ctx context.Context) (map[string]fileValue, error) {
 	var content strings.Builder
 	bad := false
 	for _, row := range rows {
-		name, file, wrong := row.Text(0), row.Text(2), row.Text(4)
+		name := row.Text(0)
+		file := row.Text(2)
+		wrong := row.Text(4)
 		// The second is about a setting that was removed from the files, and takes its default at the next start.
 		isAgents := pgconf.AgentFile(file) || filepath.Base(file) == pgconf.TLSFile
 		if isAgents || strings.HasSuffix(wrong, "cannot be changed without restarting the server") {
@@ -92,10 +94,13 @@ func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error
 		}
 	}
 	r.d.Settings = map[string]SettingValue{}
-	exempt, managed := exemptions(), pgconf.ManagedSettings()
+	exempt := exemptions()
+	managed := pgconf.ManagedSettings()
 	for _, row := range rows {
-		name, unit, kind := row.Text(0), row.Text(2), row.Text(4)
-		if slices.Contains(managed, name) || exempt.Ignores(name) && !row.Bool(6) && !isRequired(name) {
+		name := row.Text(0)
+		unit := row.Text(2)
+		kind := row.Text(4)
+		if slices.Contains(managed, name) || (exempt.Ignores(name) && !row.Bool(6) && !isRequired(name)) {
 			continue
 		}
 		reported, set := files[name]
@@ -136,7 +141,7 @@ func isRequired(name string) bool {
 
 // mayHoldSecret reports whether a setting leaves its host only as a digest.
 func mayHoldSecret(name, kind string) bool {
-	return isCustom(name) || kind == "string" && hostdiff.Matches([]string{"*_command", "*conninfo", "*password"}, name)
+	return isCustom(name) || (kind == "string" && hostdiff.Matches([]string{"*_command", "*conninfo", "*password"}, name))
 }
 
 // addCustomSettings adds the settings of the files that pg_settings omits.
@@ -209,7 +214,8 @@ func canonicalValue(value, kind, unit string) string {
 		if given == "" {
 			return strconv.FormatFloat(n, 'f', -1, 64)
 		}
-		size, base := unitSize(given), unitSize(unit)
+		size := unitSize(given)
+		base := unitSize(unit)
 		if size > 0 && base > 0 {
 			return strconv.FormatFloat(n*size/base, 'f', -1, 64)
 		}
@@ -219,7 +225,8 @@ func canonicalValue(value, kind, unit string) string {
 
 // dateStyle returns a value of DateStyle in the form that the server shows.
 func dateStyle(value string) string {
-	style, order := "iso", ""
+	style := "iso"
+	order := ""
 	for word := range strings.SplitSeq(strings.ToLower(value), ",") {
 		switch word = strings.TrimSpace(word); {
 		case word == "ymd":
@@ -259,7 +266,8 @@ func (r *reader) checkCertificates(ctx context.Context) error {
 		return err
 	}
 	for _, row := range rows {
-		name, path := row.Text(0), row.Text(1)
+		name := row.Text(0)
+		path := row.Text(1)
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(r.detector.Cfg.DataDir, path)
 		}
@@ -295,7 +303,8 @@ func (r *reader) reportExpired(path string, end time.Time) {
 		What: fmt.Sprintf("the server's certificate, %s, expired on %s", path, end.UTC().Format(time.DateOnly)),
 	}
 	if path == snakeoil { // No client verifies it, so none is locked out.
-		t.Code, t.Remedy = warning.DefaultCertificateExpired.Code, ""
+		t.Code = warning.DefaultCertificateExpired.Code
+		t.Remedy = ""
 		t.Command = "make-ssl-cert generate-default-snakeoil --force-overwrite && " + t.Command
 	}
 	r.addProblem(t)

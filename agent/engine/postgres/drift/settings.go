@@ -150,7 +150,8 @@ func compareFacts(serves, follows Description) (all []Difference) {
 		all = append(all, d)
 	}
 	var tls, critical []hostdiff.Difference
-	remedy, tlsRemedy := "make the hosts equal", "turn TLS on"
+	remedy := "make the hosts equal"
+	tlsRemedy := "turn TLS on"
 	for _, d := range found.Critical {
 		switch d.Name {
 		case "ssl": // It has had this code since before the others had one.
@@ -202,7 +203,8 @@ func fixCommand(list []hostdiff.Difference, serves, follows Description) (comman
 			packages = append(packages, proc.ShellQuote(need.Package))
 		}
 	}
-	if slices.Sort(packages); len(packages) > 0 {
+	slices.Sort(packages)
+	if len(packages) > 0 {
 		steps = slices.Insert(steps, 0, "apt-get install -y "+strings.Join(slices.Compact(packages), " "))
 	}
 	return strings.Join(steps, " && "), restart
@@ -236,7 +238,7 @@ func canonicalZone(name string) string {
 
 // suffix returns the unit to append in a configuration file. Block units such as "8kB" are not valid there.
 func (v SettingValue) suffix() string {
-	if v.Unit == "" || v.Unit[0] >= '0' && v.Unit[0] <= '9' || v.Now == "-1" || v.Now == "0" {
+	if v.Unit == "" || (v.Unit[0] >= '0' && v.Unit[0] <= '9') || v.Now == "-1" || v.Now == "0" {
 		return ""
 	}
 	return v.Unit
@@ -246,7 +248,8 @@ func (v SettingValue) suffix() string {
 // primary's.
 func compareRequired(serves, follows Description) (all []Difference) {
 	for _, s := range pgconf.RequiredSettings() {
-		want, have := serves.Settings[s.Name], follows.Settings[s.Name]
+		want := serves.Settings[s.Name]
+		have := follows.Settings[s.Name]
 		need, err := strconv.Atoi(want.Now)
 		own, errOwn := strconv.Atoi(cmp.Or(have.Next, have.Now))
 		if err != nil || errOwn != nil || own >= need {

@@ -36,9 +36,12 @@ func copyDirAttributes(from, to string, user dbuser.User) error {
 	}
 	access := s.Mode & 0o077
 	if s.UID != user.UID {
-		s.UID, s.GID, s.Mode = user.UID, user.GID, 0
+		s.UID = user.UID
+		s.GID = user.GID
+		s.Mode = 0
 	}
-	if s.Mode |= 0o700; s.Mode&0o027 != 0 {
+	s.Mode |= 0o700
+	if s.Mode&0o027 != 0 {
 		s.Mode &^= 0o077
 	}
 	if s.Mode&0o077 != access {
@@ -60,13 +63,14 @@ func CopyDatabaseAttributes(ctx context.Context, from, to string, user dbuser.Us
 	}
 	err = errors.Join(err, user.Do(func() error { return matchGroupAccess(to, trees) }))
 	for _, tree := range trees {
-		source, target := filepath.Join(from, tree), filepath.Join(to, tree)
+		source := filepath.Join(from, tree)
+		target := filepath.Join(to, tree)
 		if !filesys.Exists(source) {
 			continue
 		}
 		copyTree := func() error {
 			return filesys.CopyTreeAttributes(ctx, source, target, func(rel string, old fs.FileInfo) bool {
-				return isUnusable(old, user) || tree == "." && rel != "." && !BelongsToDatabase(rel)
+				return isUnusable(old, user) || (tree == "." && rel != "." && !BelongsToDatabase(rel))
 			})
 		}
 		if tree == "." {
@@ -97,7 +101,7 @@ func copyOwnedDirAttributes(from, to string, user dbuser.User) error {
 
 // isUnusable reports whether the server could not work with a file like this one, which may be why it is replaced.
 func isUnusable(info fs.FileInfo, user dbuser.User) bool {
-	usable := info.IsDir() && info.Mode()&0o700 == 0o700 || info.Mode().IsRegular() && info.Mode()&0o600 == 0o600
+	usable := (info.IsDir() && info.Mode()&0o700 == 0o700) || (info.Mode().IsRegular() && info.Mode()&0o600 == 0o600)
 	return !usable || dbuser.Of(info, user).UID != user.UID
 }
 

@@ -24,21 +24,23 @@ func (own OwnFiles) ReplaceDamaged(in *instance.Instance, clone string) (replace
 		return nil, err
 	}
 	defer root.Close()
-	refs, theirs := ConfigReferences(in, in.Cfg.DataDir), ConfigReferences(in, clone)
+	refs := ConfigReferences(in, in.Cfg.DataDir)
+	theirs := ConfigReferences(in, clone)
 	// A file precedes those that it includes.
 	for _, name := range slices.Concat(theirs.Included, refs.Included, slices.Sorted(maps.Keys(own))) {
 		file := own[name]
 		included := slices.Contains(refs.Included, name) || slices.Contains(theirs.Included, name)
 		required := name == "postgresql.conf" || name == "pg_hba.conf" ||
-			slices.Contains(replaced, "postgresql.conf") && slices.Contains(theirs.SettingFiles, name) && !own.Covers(name)
+			(slices.Contains(replaced, "postgresql.conf") && slices.Contains(theirs.SettingFiles, name) && !own.Covers(name))
 		switch {
 		case file.repaired, file.Link != "", BelongsToDatabase(name):
-		case file.unread, included && (slices.Contains(file.Text, 0) || required && len(file.Text) == 0):
+		case file.unread, included && (slices.Contains(file.Text, 0) || (required && len(file.Text) == 0)):
 			text, err := root.ReadFile(name)
 			if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return replaced, err
 			}
-			own[name], replaced = ownFile{Text: text, Mode: file.Mode | 0o600, repaired: true}, append(replaced, name)
+			own[name] = ownFile{Text: text, Mode: file.Mode | 0o600, repaired: true}
+			replaced = append(replaced, name)
 		case file.Text != nil && refs.has(name) && errors.Is(in.CheckReadable(name), fs.ErrPermission):
 			own[name] = ownFile{Text: file.Text, Mode: file.Mode | 0o600, repaired: true}
 		}

@@ -154,7 +154,7 @@ func isText(root *os.Root, name string) bool {
 	}
 	defer f.Close()
 	head, err := io.ReadAll(io.LimitReader(f, 8<<10))
-	return err == nil && !slices.ContainsFunc(head, func(b byte) bool { return b < '\a' || b > '\r' && b < '\x1b' })
+	return err == nil && !slices.ContainsFunc(head, func(b byte) bool { return b < '\a' || (b > '\r' && b < '\x1b') })
 }
 
 // copyAttributes is for a file that keeps the partner's content. pg_rewind gives it the mode of a data file.
@@ -199,7 +199,8 @@ func (c entryCopier) copyContent(name string, isDir bool) error {
 	attributes, err := filesys.ReadFileAttributes(from)
 	flags := os.O_WRONLY | os.O_CREATE | os.O_EXCL
 	if isDir && err == nil {
-		flags, err = os.O_RDONLY|unix.O_DIRECTORY, c.target.Mkdir(name)
+		flags = os.O_RDONLY | unix.O_DIRECTORY
+		err = c.target.Mkdir(name)
 	}
 	if err != nil {
 		return err

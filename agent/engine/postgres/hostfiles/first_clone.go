@@ -77,7 +77,7 @@ func selectLines(text []byte, host bool) (selected []byte) {
 func listMissing(primary, own map[string]string) (missing []pgconf.Setting) {
 	for _, name := range slices.Sorted(maps.Keys(primary)) {
 		value, set := own[name]
-		if !pgconf.IsHostSetting(name) && (!set || value != primary[name] && !strings.HasSuffix(name, "_file")) {
+		if !pgconf.IsHostSetting(name) && (!set || (value != primary[name] && !strings.HasSuffix(name, "_file"))) {
 			missing = append(missing, pgconf.Setting{Name: name, Value: primary[name]})
 		}
 	}

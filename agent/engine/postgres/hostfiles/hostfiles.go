@@ -153,7 +153,7 @@ func (o ownFile) Write(files *dbuser.Files, name string) error {
 func (o ownFile) writeText(files *dbuser.Files, name string) error {
 	info, err := files.Root.Lstat(name)
 	if err != nil || o.repaired || !info.Mode().IsRegular() ||
-		info.Mode() != o.Mode && dbuser.Of(info, files.User).UID == files.User.UID {
+		(info.Mode() != o.Mode && dbuser.Of(info, files.User).UID == files.User.UID) {
 		return files.Write(name, o.Text, o.Mode.Perm(), true)
 	}
 	if text, err := files.Root.ReadFile(name); err == nil && bytes.Equal(text, o.Text) {

@@ -65,7 +65,7 @@ func resolvePath(base, path string) string {
 func (c *ConfigRefs) relativePath(path string) (string, bool) {
 	for dir := path; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		target, _ := os.Readlink(dir)
-		if target != "" && resolvePath(filepath.Dir(dir), target) == c.home || filesys.SameFile(dir, c.home) {
+		if (target != "" && resolvePath(filepath.Dir(dir), target) == c.home) || filesys.SameFile(dir, c.home) {
 			rel, err := filepath.Rel(dir, path)
 			return rel, err == nil
 		}

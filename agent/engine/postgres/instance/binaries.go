@@ -34,7 +34,8 @@ func binDirPatterns() []string {
 // findBinDir names the directory of a major version's binaries, or of the newest for 0.
 func findBinDir(places []string, major int) (string, error) {
 	digits := regexp.MustCompile(`[0-9]+`)
-	best, newest := "", 0
+	best := ""
+	newest := 0
 	for _, place := range places {
 		found, err := filepath.Glob(place + "/postgres")
 		if err != nil {
@@ -44,7 +45,8 @@ func findBinDir(places []string, major int) (string, error) {
 			dir := filepath.Dir(path)
 			version, err := strconv.Atoi(digits.FindString(filepath.Base(filepath.Dir(dir))))
 			if err == nil && version > newest && (major == 0 || version == major) {
-				best, newest = dir, version
+				best = dir
+				newest = version
 			}
 		}
 	}
@@ -96,7 +98,8 @@ func (in *Instance) ChooseBinDir() (string, error) {
 	}
 	major := in.Major()
 	in.mu.Lock()
-	fits, bin := in.fits, in.Bin
+	fits := in.fits
+	bin := in.Bin
 	in.mu.Unlock()
 	if bin != "" && major == fits {
 		return bin, nil
@@ -108,7 +111,8 @@ func (in *Instance) ChooseBinDir() (string, error) {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.Bin, in.fits = dir, major
+	in.Bin = dir
+	in.fits = major
 	return dir, nil
 }
 

@@ -68,7 +68,8 @@ func (p Location) SetAll(changes ...Change) string {
 			continue
 		}
 		commands = append(commands,
-			"pg_conftool "+proc.ShellQuote(cmp.Or(c.File, p.Config))+" set "+proc.ShellQuote(c.Name)+" "+proc.ShellQuote(c.Value))
+			"pg_conftool "+proc.ShellQuote(cmp.Or(c.File, p.Config))+" set "+proc.ShellQuote(c.Name)+" "+
+				proc.ShellQuote(c.Value))
 	}
 	if len(statements) > 0 {
 		commands = append(commands, p.Psql(statements...))
@@ -105,7 +106,8 @@ func (in *Instance) Location(hba, ident string) Location {
 		User: in.User.Name, Super: in.Cfg.Superuser,
 	}
 	if file, err := postmaster.ReadPidFile(in.Cfg.DataDir); err == nil && file.SocketDir != "" {
-		p.Socket, p.Port = file.SocketDir, strconv.Itoa(int(file.Port))
+		p.Socket = file.SocketDir
+		p.Port = strconv.Itoa(int(file.Port))
 	}
 	p.Version, p.Cluster, _ = in.DebianCluster()
 	for _, path := range []*string{&p.HBA, &p.Ident} {

@@ -86,7 +86,8 @@ func (in *Instance) ReceiverConninfo(ctx context.Context, address, receiver stri
 
 // ReceiverFiles returns the files that libpq may open when the WAL receiver connects, configured or by default.
 func (in *Instance) ReceiverFiles() []string {
-	files, defaults := in.Cfg.ReplicationTLS, filepath.Join(in.User.Home, ".postgresql")
+	files := in.Cfg.ReplicationTLS
+	defaults := filepath.Join(in.User.Home, ".postgresql")
 	return []string{
 		cmp.Or(in.Cfg.ReplicationPassfile, filepath.Join(in.User.Home, ".pgpass")),
 		cmp.Or(files["sslrootcert"], filepath.Join(defaults, "root.crt")),
@@ -159,7 +160,8 @@ func (in *Instance) dialLogin(ctx context.Context, l login) (*pgconn.PgConn, err
 		return nil, err
 	}
 	cfg.Password = cmp.Or(l.password, cfg.Password)
-	cfg.LookupFunc, cfg.DialFunc = resolver.SkipLookup, socket.Dial
+	cfg.LookupFunc = resolver.SkipLookup
+	cfg.DialFunc = socket.Dial
 	cfg.RuntimeParams = sqlconn.PortableSessionSettings()
 	cfg.RuntimeParams["application_name"] = sqlconn.AgentName
 	if l.replication {
@@ -183,7 +185,8 @@ func (in *Instance) dialLogin(ctx context.Context, l login) (*pgconn.PgConn, err
 // to the connection's error, if that is the cause.
 func requirePin(cfg *pgconn.Config, t trust) (explain func(error) error) {
 	var isVerified atomic.Bool
-	cfg.TLSConfig.InsecureSkipVerify, cfg.TLSConfig.VerifyPeerCertificate = true, nil
+	cfg.TLSConfig.InsecureSkipVerify = true
+	cfg.TLSConfig.VerifyPeerCertificate = nil
 	cfg.TLSConfig.VerifyConnection = func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 || !s.PeerCertificates[0].Equal(t.chain[0]) {
 			return servercert.ErrMismatch
@@ -242,7 +245,9 @@ func (in *Instance) partnerConfig(ctx context.Context, address, database, sslmod
 
 // ReplicationRule returns the pg_hba.conf rule that admits another host, which connects the way this one does.
 func (in *Instance) ReplicationRule(database string, from net.IP) string {
-	kind, bits, method := "host", "/128", "scram-sha-256"
+	kind := "host"
+	bits := "/128"
+	method := "scram-sha-256"
 	if mode := in.Cfg.ReplicationTLS["sslmode"]; mode == "require" || strings.HasPrefix(mode, "verify-") {
 		kind = "hostssl"
 	}

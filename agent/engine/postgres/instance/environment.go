@@ -54,7 +54,7 @@ func (in *Instance) EnvironmentWarnings(context.Context, *postmaster.Run, sqlcon
 // adopted. A later manual start does not overwrite it with an operator's shell variables.
 func (in *Instance) SaveEnvironment(r *postmaster.Run) {
 	file := in.StateFile(agentfile.Environment)
-	if file == "" || r.Managed || in.HasGate() && (!r.Adopted.Load() || filesys.Exists(file)) {
+	if file == "" || r.Managed || (in.HasGate() && (!r.Adopted.Load() || filesys.Exists(file))) {
 		return
 	}
 	if err := dbuser.SaveEnvironment(file, r.PID); err != nil {

@@ -25,8 +25,8 @@ const defaultTablespace = "1663"
 // seen for that long, another change could leave it as it is.
 const settleDelay = 2 * time.Second
 
-// UnloggedFiles lists the init forks of a data directory. It reads a database's directory again only after a change, because
-// that may hold millions of files. The zero value is ready to use, and safe for concurrent use.
+// UnloggedFiles lists the init forks of a data directory. It reads a database's directory again only after a change,
+// because that may hold millions of files. The zero value is ready to use, and safe for concurrent use.
 type UnloggedFiles struct {
 	mu       sync.Mutex
 	listings map[string]listing // by directory
@@ -47,7 +47,8 @@ func (f *UnloggedFiles) List(dataDir string) (map[string][]UnloggedRelation, err
 	if err != nil {
 		return nil, err
 	}
-	found, listings := map[string][]UnloggedRelation{}, map[string]listing{}
+	found := map[string][]UnloggedRelation{}
+	listings := map[string]listing{}
 	for dir, tablespace := range dirs {
 		l, err := f.listings[dir].refresh(dir)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -94,7 +95,8 @@ func (l listing) refresh(dir string) (listing, error) {
 	if l.settled {
 		return l, nil
 	}
-	l.settled, l.filenodes = clock.Since(l.firstSeen) >= settleDelay, nil
+	l.settled = clock.Since(l.firstSeen) >= settleDelay
+	l.filenodes = nil
 	names, err := readNames(dir)
 	for _, name := range names {
 		if filenode, ok := strings.CutSuffix(name, "_init"); ok && isOID(filenode) {

@@ -76,7 +76,8 @@ func (in *Instance) ReadControl(ctx context.Context, dataDir string) (pgwal.Cont
 		stamp += fmt.Sprint(" ", stat.Ino, stat.Ctim.Nano())
 	}
 	in.mu.Lock()
-	kept, keptStamp := in.control, in.controlStamp
+	kept := in.control
+	keptStamp := in.controlStamp
 	in.mu.Unlock()
 	if keptStamp == stamp {
 		return kept, nil
@@ -94,7 +95,8 @@ func (in *Instance) ReadControl(ctx context.Context, dataDir string) (pgwal.Cont
 		return pgwal.Control{}, fmt.Errorf("read pg_control of %s: %w", dataDir, err)
 	}
 	in.mu.Lock()
-	in.control, in.controlStamp = c, stamp
+	in.control = c
+	in.controlStamp = stamp
 	in.mu.Unlock()
 	return c, nil
 }
@@ -197,7 +199,8 @@ func New(cfg Config, logger *slog.Logger) (*Instance, error) {
 		cfg.LogFile = cfg.DataDir + ".log"
 	}
 	in := &Instance{Cfg: cfg, Log: logger, User: user}
-	if in.Bin, err = in.ChooseBinDir(); err != nil {
+	in.Bin, err = in.ChooseBinDir()
+	if err != nil {
 		return nil, err
 	}
 	if err := checkBinDir(in.Bin); err != nil {

@@ -17,7 +17,8 @@ import (
 
 // ListenAddresses returns the listen_addresses of a server that the agent starts.
 func (in *Instance) ListenAddresses() string {
-	host, hosts := in.ListenHost(), in.Cfg.ListenHosts()
+	host := in.ListenHost()
+	hosts := in.Cfg.ListenHosts()
 	switch {
 	case slices.Contains(hosts, host), slices.Contains(hosts, "*"),
 		slices.Contains(hosts, "0.0.0.0") && slices.Contains(hosts, "::"):
@@ -58,7 +59,10 @@ func (in *Instance) SplitSocketDirs(list string) (dirs []string) {
 
 // ContainsPath reports whether one of the paths leads to the same file as path.
 func ContainsPath(paths []string, path string) bool {
-	return slices.ContainsFunc(paths, func(p string) bool { return p == filepath.Clean(path) || filesys.SameFile(p, path) })
+	return slices.ContainsFunc(paths, func(p string) bool {
+		return p == filepath.Clean(path) ||
+			filesys.SameFile(p, path)
+	})
 }
 
 // ReadSocketDirs returns the attributes of the socket directories that exist.

@@ -53,7 +53,7 @@ func (in *Instance) connectUnlessLocked(
 	})
 	defer watch.Stop()
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
-	if err != nil && errors.Is(context.Cause(ctx), sqlconn.ErrLocked) || sqlconn.HasCode(err, sqlconn.CodeLockTimeout) {
+	if (err != nil && errors.Is(context.Cause(ctx), sqlconn.ErrLocked)) || sqlconn.HasCode(err, sqlconn.CodeLockTimeout) {
 		return nil, sqlconn.ErrLocked
 	}
 	return conn, err

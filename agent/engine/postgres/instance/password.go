@@ -33,12 +33,13 @@ func (in *Instance) Password(partner string) string {
 	if password := in.verifiedPassword(); password != "" {
 		return password
 	}
-	at, entries := splitHostPort(partner), in.passwordEntries()
+	at := splitHostPort(partner)
+	entries := in.passwordEntries()
 	// An entry for any host may be another pair's, unless the hash is unknown and the file has no other password.
 	anyHost := in.passwordVerifier() == "" &&
 		!slices.ContainsFunc(entries, func(p passwordEntry) bool { return p.password != entries[0].password })
 	for _, p := range entries {
-		if (p.host == "*" && anyHost || p.host != "*" && p.host == at[0]) && (p.port == "*" || p.port == at[1]) {
+		if ((p.host == "*" && anyHost) || (p.host != "*" && p.host == at[0])) && (p.port == "*" || p.port == at[1]) {
 			return p.password
 		}
 	}
@@ -136,7 +137,8 @@ func passwordEscapes() *strings.Replacer { return strings.NewReplacer(`\`, `\\`,
 // stay, because instances may share the file and each pair has its own password. Only the instance's owner can read the
 // file.
 func (in *Instance) KeepPassword(address, password string) error {
-	name, role := in.Cfg.ReplicationPassfile, in.Cfg.ReplicationUser
+	name := in.Cfg.ReplicationPassfile
+	role := in.Cfg.ReplicationUser
 	// Probes, rejoins and other instances may update the file at the same time.
 	dir, err := os.Open(filepath.Dir(name))
 	if err != nil {

@@ -184,7 +184,8 @@ func (in *Instance) refreshPartner(ctx context.Context, p partner, hasFailed boo
 	isRecent := next.offered == p.offered && clock.Since(p.testedAt) < retestInterval
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
-		next.obstacle, next.remedy = "its agent is of an earlier release", "upgrade the agent of "+p.peer.Host
+		next.obstacle = "its agent is of an earlier release"
+		next.remedy = "upgrade the agent of " + p.peer.Host
 	case err != nil:
 		return err
 	case len(offered) == 0:
@@ -221,7 +222,8 @@ func (in *Instance) tryPin(ctx context.Context, p *partner, wasPinned bool) erro
 	if err != nil {
 		return fmt.Errorf("read the answer of its agent: %w", err)
 	}
-	address, pinned := p.peer.Address, trust{chain: chain}
+	address := p.peer.Address
+	pinned := trust{chain: chain}
 	p.testedAt = clock.Now()
 	if !wasPinned && in.admitsOnlyClearText(ctx, address, pinned) {
 		p.obstacle = "its pg_hba.conf admits this host only without TLS"

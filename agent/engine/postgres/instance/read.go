@@ -33,7 +33,7 @@ func (in *Instance) CheckKey(name string) error {
 	}
 	var stat unix.Stat_t
 	if unix.Stat(name, &stat) == nil {
-		private := int(stat.Uid) == in.User.UID && stat.Mode&0o077 == 0 || stat.Uid == 0 && stat.Mode&0o037 == 0
+		private := (int(stat.Uid) == in.User.UID && stat.Mode&0o077 == 0) || (stat.Uid == 0 && stat.Mode&0o037 == 0)
 		if !private {
 			return fmt.Errorf("%s has mode %04o and owner %d, but PostgreSQL needs 0600 and owner %s, or 0640 and root",
 				name, stat.Mode&0o777, stat.Uid, in.User.Name)

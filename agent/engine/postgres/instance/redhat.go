@@ -26,5 +26,6 @@ func RedHatUnit(dataDir string) string {
 
 // UnitCondition keeps a unit from starting the server while it belongs to a pair.
 func (in *Instance) UnitCondition(name string) systemd.Condition {
-	return systemd.Condition{Dir: systemd.OverrideDir, Unit: name, Data: in.Path("PG_VERSION"), Managed: in.Path(pgconf.RestFile)}
+	return systemd.Condition{Dir: systemd.OverrideDir, Unit: name, Data: in.Path("PG_VERSION"),
+		Managed: in.Path(pgconf.RestFile)}
 }

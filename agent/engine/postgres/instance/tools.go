@@ -71,7 +71,9 @@ func (in *Instance) RunShell(ctx context.Context, name, command, dir string) err
 	// The agent's death signals only its own child, so an outer shell passes that on to the whole process group.
 	cmd := in.Command(ctx, "sh")
 	cmd.Args = []string{"sh", "-c", `trap 'kill -KILL 0' TERM; /bin/sh -c "$0" & wait $!`, command}
-	cmd.Path, cmd.Dir, cmd.SysProcAttr.Pdeathsig = "/bin/sh", dir, syscall.SIGTERM
+	cmd.Path = "/bin/sh"
+	cmd.Dir = dir
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGTERM
 	if dir != in.Cfg.DataDir {
 		// pgBackRest would otherwise use the directory from its configuration.
 		cmd.Env = append(cmd.Env, "PGDATA="+dir, "PGBACKREST_PG1_PATH="+dir)
@@ -90,7 +92,8 @@ func streamOutput(ctx context.Context, cmd *exec.Cmd, program string, line func(
 	if err != nil {
 		return fmt.Errorf("%s: %w", program, err)
 	}
-	cmd.Stdout, cmd.Stderr = writer, writer
+	cmd.Stdout = writer
+	cmd.Stderr = writer
 	var last []string
 	read := make(chan error, 1)
 	go func() {

@@ -72,7 +72,8 @@ func (t trust) verifyMode(host string, now time.Time) string {
 	if !t.isPinned() || t.file == "" {
 		return ""
 	}
-	own, last := t.chain[0], t.chain[len(t.chain)-1]
+	own := t.chain[0]
+	last := t.chain[len(t.chain)-1]
 	const forServers = x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment | x509.KeyUsageKeyAgreement
 	if own.KeyUsage != 0 && own.KeyUsage&forServers == 0 { // OpenSSL checks this, and Go does not.
 		return ""
@@ -87,7 +88,9 @@ func (t trust) verifyMode(host string, now time.Time) string {
 	case len(t.chain) == 1 && isSelfSigned(own):
 		mode = "verify-ca"
 	case len(t.chain) > 1 && !own.Equal(last):
-		mode, options.DNSName = "verify-full", host // The issuer may have signed for other hosts too.
+		// The issuer may have signed for other hosts too.
+		mode = "verify-full"
+		options.DNSName = host
 	default:
 		return ""
 	}

@@ -131,7 +131,8 @@ func (r UpgradeRecord) Relocate(c Config) Config {
 		}
 		return path
 	}
-	c.ReplicationTLS, c.Settings = maps.Clone(c.ReplicationTLS), maps.Clone(c.Settings)
+	c.ReplicationTLS = maps.Clone(c.ReplicationTLS)
+	c.Settings = maps.Clone(c.Settings)
 	for _, values := range []map[string]string{c.ReplicationTLS, c.Settings} {
 		for name, value := range values {
 			values[name] = move(value)
@@ -158,7 +159,8 @@ func FindBinDirOf(binDir string, major int) (string, error) {
 		if MajorOf(m[2]) == major {
 			return binDir, nil
 		}
-		start, end := filesys.GlobEscape(m[1])+strconv.Itoa(major), filesys.GlobEscape(m[3])
+		start := filesys.GlobEscape(m[1]) + strconv.Itoa(major)
+		end := filesys.GlobEscape(m[3])
 		for _, minor := range []string{"", ".??", ".?"} { // The newest minor version is preferred.
 			if found, _ := filepath.Glob(start + minor + end + "/postgres"); len(found) > 0 {
 				return filepath.Dir(slices.Max(found)), nil

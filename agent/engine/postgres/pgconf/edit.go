@@ -75,7 +75,8 @@ func ScanIncludes(name string, text []byte) (dir string, last bool) {
 			if !filepath.IsAbs(value) {
 				value = filepath.Join(filepath.Dir(name), value)
 			}
-			dir, last = value, true
+			dir = value
+			last = true
 		case key == "include", key == "include_if_exists", slices.Contains(ManagedSettings(), key), ControlsRecovery(key):
 			last = false
 		}

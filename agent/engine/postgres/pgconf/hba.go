@@ -19,8 +19,8 @@ type HBARule struct {
 // match by something that only the server can resolve (host names, groups, samenet).
 func Admits(rules []HBARule, database, user string, from net.IP) (admitted, unsure bool) {
 	for _, r := range rules {
-		if r.Kind == "local" || !slices.Contains(r.Databases, database) && (database == "replication" ||
-			!slices.Contains(r.Databases, "all")) {
+		if r.Kind == "local" || (!slices.Contains(r.Databases, database) && (database == "replication" ||
+			!slices.Contains(r.Databases, "all"))) {
 			continue
 		}
 		if !slices.Contains(r.Users, user) && !slices.Contains(r.Users, "all") {
@@ -70,10 +70,11 @@ func HBAFields(line string) []string {
 		}
 		quoted = quoted != (b == '"')
 		switch {
-		case quoted || b != ' ' && b != '\t':
+		case quoted || (b != ' ' && b != '\t'):
 			field = append(field, b)
 		case len(field) > 0 && field[len(field)-1] != ',':
-			fields, field = append(fields, string(field)), nil
+			fields = append(fields, string(field))
+			field = nil
 		}
 	}
 	if len(field) > 0 {
@@ -97,13 +98,14 @@ func (r HBARule) Includes(other HBARule) bool {
 		return slices.Contains(mine, "all") ||
 			!slices.ContainsFunc(theirs, func(name string) bool { return !slices.Contains(mine, name) })
 	}
-	if r.Kind != "host" && r.Kind != other.Kind || !all(r.Databases, other.Databases) || !all(r.Users, other.Users) {
+	if (r.Kind != "host" && r.Kind != other.Kind) || !all(r.Databases, other.Databases) || !all(r.Users, other.Users) {
 		return false
 	}
-	if r.Address == "all" || r.Address == other.Address && r.Mask == other.Mask {
+	if r.Address == "all" || (r.Address == other.Address && r.Mask == other.Mask) {
 		return true
 	}
-	ip, mask := net.ParseIP(other.Address), net.ParseIP(other.Mask)
+	ip := net.ParseIP(other.Address)
+	mask := net.ParseIP(other.Mask)
 	mine := net.ParseIP(r.Mask)
 	if ip == nil || mask == nil || mine == nil {
 		return false

@@ -10,14 +10,14 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// This file parses libpq connection strings into settings with which a connection reads no file. With a [ConnStringCache],
-// a caller can then connect while the disk of its password file or certificates hangs or fails.
+// This file parses libpq connection strings into settings with which a connection reads no file. With a
+// [ConnStringCache], a caller can then connect while the disk of its password file or certificates hangs or fails.
 //
 // That does not hold for a client certificate whose key is encrypted, or that only the environment, a service file or
 // the home directory provides.
 
-// ParseConnString is [pgconn.ParseConfig], but it also loads the client certificate. Otherwise pgconn would read its files during
-// every handshake, where no timeout applies.
+// ParseConnString is [pgconn.ParseConfig], but it also loads the client certificate. Otherwise pgconn would read its
+// files during every handshake, where no timeout applies.
 func ParseConnString(conninfo string) (*pgconn.Config, error) {
 	cfg, err := pgconn.ParseConfig(conninfo)
 	if err != nil {

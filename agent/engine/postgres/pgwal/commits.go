@@ -34,7 +34,8 @@ func (s *CommitScanner) Scan(ctx context.Context, d Dir, h History) (found, skip
 	defer r.close()
 	s.at = max(s.at, h.End().At)
 	if last := r.findLastPage(s.at); last > s.at+maxCommitScan {
-		s.at, skipped = max(s.at, d.Boundary(ctx, h, last-maxCommitScan)), true
+		s.at = max(s.at, d.Boundary(ctx, h, last-maxCommitScan))
+		skipped = true
 	}
 	for limit := s.at + 2*maxCommitScan; s.at < limit && ctx.Err() == nil; {
 		end, err := r.readRecord(s.at)
@@ -56,7 +57,8 @@ func (s *CommitScanner) Scan(ctx context.Context, d Dir, h History) (found, skip
 
 // findLastPage returns the last page that was written, from an LSN on. It may stop early at a segment switch.
 func (r *reader) findLastPage(from LSN) LSN {
-	last, step := from.Page(), LSN(pageSize)
+	last := from.Page()
+	step := LSN(pageSize)
 	for ; r.loadPage(last+step) == nil; step *= 2 {
 		last += step
 	}

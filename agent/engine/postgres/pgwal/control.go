@@ -169,7 +169,8 @@ func WithCheckpointTimeline(control []byte, from, to uint32) ([]byte, error) {
 		timelineOffset = 48
 		checksumOffset = 288
 	)
-	order, table := binary.NativeEndian, crc32.MakeTable(crc32.Castagnoli)
+	order := binary.NativeEndian
+	table := crc32.MakeTable(crc32.Castagnoli)
 	if len(control) < checksumOffset+4 || order.Uint32(control[timelineOffset:]) != from ||
 		order.Uint32(control[checksumOffset:]) != crc32.Checksum(control[:checksumOffset], table) {
 		return nil, errors.New("pg_control does not have the layout of PostgreSQL 15 on a 64-bit system")

@@ -69,7 +69,8 @@ func SegmentName(timeline uint32, l LSN, segmentSize uint64) string {
 
 // RecordEnd returns the end of a record of length bytes that starts at l, allowing for page headers.
 func RecordEnd(l LSN, length uint32, segmentSize uint64) LSN {
-	end, left := l, LSN(length)
+	end := l
+	left := LSN(length)
 	for left > 0 {
 		if end%pageSize == 0 {
 			end += pageHeader

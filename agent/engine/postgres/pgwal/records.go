@@ -118,12 +118,15 @@ func (r *reader) readRecord(at LSN) (LSN, error) {
 	if at%recordAlignment != 0 {
 		return 0, errEndOfWAL
 	}
-	begin, left := at, LSN(binary.NativeEndian.Uint32(r.page[at%pageSize:]))
+	begin := at
+	left := LSN(binary.NativeEndian.Uint32(r.page[at%pageSize:]))
 	if left < recordHeader {
 		return 0, errEndOfWAL
 	}
 	var header [recordHeader]byte
-	table, checksum, filled := crc32.MakeTable(crc32.Castagnoli), uint32(0), 0
+	table := crc32.MakeTable(crc32.Castagnoli)
+	checksum := uint32(0)
+	filled := 0
 	for left > 0 {
 		if at == at.Page() {
 			switch err := r.loadPage(at); {
@@ -138,15 +141,18 @@ func (r *reader) readRecord(at LSN) (LSN, error) {
 		}
 		part := r.page[at%pageSize : min(pageSize, at%pageSize+left)]
 		n := copy(header[filled:], part)
-		filled, checksum = filled+n, crc32.Update(checksum, table, part[n:])
-		at, left = at+LSN(len(part)), left-LSN(len(part))
+		filled = filled + n
+		checksum = crc32.Update(checksum, table, part[n:])
+		at = at + LSN(len(part))
+		left = left - LSN(len(part))
 	}
 	checksum = crc32.Update(checksum, table, header[:recordChecksumOffset])
 	if checksum != binary.NativeEndian.Uint32(header[recordChecksumOffset:]) ||
 		!r.follows(LSN(binary.NativeEndian.Uint64(header[recordPreviousOffset:])), begin) {
 		return 0, errEndOfWAL
 	}
-	r.previous, r.header = begin, header
+	r.previous = begin
+	r.header = header
 	if header[recordManagerOffset] == managerXLOG && header[recordInfoOffset]&0xF0 == infoSwitch {
 		return roundUp(at, LSN(r.SegmentSize)), nil
 	}
@@ -173,7 +179,8 @@ func (r *reader) follows(previous, begin LSN) bool {
 		length = binary.NativeEndian.Uint32(earlier.page[previous%pageSize:])
 	case earlier.loadPage(segment) == nil:
 		// A checkpoint has removed the start of a record that is longer than a segment. Its rest begins this segment.
-		previous, length = r.afterHeader(segment), uint32(earlier.remainder())
+		previous = r.afterHeader(segment)
+		length = uint32(earlier.remainder())
 	default:
 		return false
 	}
@@ -230,5 +237,5 @@ func (d Dir) IsIntact(ctx context.Context, h History, part Span) bool {
 	r := reader{Dir: d, history: h}
 	defer r.close()
 	end, err := r.scan(ctx, part.Begin, part.End)
-	return err == nil && (end == part.End || end != 0 && end == d.Boundary(ctx, h, part.End))
+	return err == nil && (end == part.End || (end != 0 && end == d.Boundary(ctx, h, part.End)))
 }

@@ -33,15 +33,20 @@ const (
 // AddSample updates the estimate. Replay that lags runs at full speed. Replay that keeps up shows only a lower bound,
 // so it can only raise the estimate.
 func (p *ReplayRate) AddSample(replayed, received LSN, at time.Time) {
-	seconds, done := at.Sub(p.at).Seconds(), float64(replayed)-float64(p.replayed)
+	seconds := at.Sub(p.at).Seconds()
+	done := float64(replayed) - float64(p.replayed)
 	behind := received > replayed+BehindLittle
 	if behind != p.behind || p.at.IsZero() {
-		p.bytes, p.seconds = 0, 0
+		p.bytes = 0
+		p.seconds = 0
 	} else if done > 0 && seconds > 0 {
 		left := max(0, 1-seconds/(2*rateHalfLife))
-		p.bytes, p.seconds = p.bytes*left+done, p.seconds*left+seconds
+		p.bytes = p.bytes*left + done
+		p.seconds = p.seconds*left + seconds
 	}
-	p.replayed, p.at, p.behind = replayed, at, behind
+	p.replayed = replayed
+	p.at = at
+	p.behind = behind
 	if p.seconds < minSampleSeconds {
 		return
 	}

@@ -80,7 +80,8 @@ type Relation struct {
 func Relate(own, upstream History) Relation {
 	r := Relation{}
 	for i := range min(len(own), len(upstream)) {
-		mine, theirs := own[i], upstream[i]
+		mine := own[i]
+		theirs := upstream[i]
 		if mine.Timeline != theirs.Timeline || mine.Begin != theirs.Begin {
 			break
 		}

@@ -79,17 +79,20 @@ func (t *EndTracker) ObserveServer(ctx context.Context, s EndSample) End {
 		t.confirmed = 0
 	}
 	if h := s.readHistory(end.History); h != nil {
-		at, exact := s.Replayed, s.Flushed != 0 && s.Flushed <= s.Replayed
+		at := s.Replayed
+		exact := s.Flushed != 0 && s.Flushed <= s.Replayed
 		if at == 0 {
 			at = h[len(h)-1].Begin // A primary has all WAL from before its promotion.
 		}
 		if s.Writing && s.Flushed > at {
 			boundary := s.Dir.Boundary(ctx, h, s.Flushed)
 			// A mirror may already have replayed a WAL switch whose padding the primary is still flushing.
-			at, exact = max(at, boundary), boundary != 0 && (s.Replayed != 0 || boundary == s.Flushed)
+			at = max(at, boundary)
+			exact = boundary != 0 && (s.Replayed != 0 || boundary == s.Flushed)
 		}
 		if at > 0 && (end.History == nil || at >= end.History.End().At) {
-			end.History, end.Exact = h.UpTo(at), exact
+			end.History = h.UpTo(at)
+			end.Exact = exact
 		}
 	}
 	if end.Exact || s.Replayed == 0 {
@@ -107,7 +110,8 @@ func (t *EndTracker) ObserveServer(ctx context.Context, s EndSample) End {
 	case found.End().At < from.At:
 		t.stopScan() // Replay has overtaken the scan, and recycled its segments.
 	default:
-		end.History, end.Exact = found, true
+		end.History = found
+		end.Exact = true
 	}
 	return end
 }
@@ -133,7 +137,8 @@ func (t *EndTracker) Confirmed(ctx context.Context, s EndSample, flushed, replay
 	if t.confirmed > flushed {
 		t.confirmed = 0 // The mirror was replaced.
 	}
-	if t.confirmed = max(t.confirmed, replayed); t.confirmed < flushed {
+	t.confirmed = max(t.confirmed, replayed)
+	if t.confirmed < flushed {
 		t.confirmed = max(t.confirmed, s.Dir.Boundary(ctx, h, flushed))
 	}
 	if t.confirmed == 0 {

@@ -21,7 +21,7 @@ type Checkpointer struct {
 // MovedSince reports whether a checkpoint has progressed since an earlier sample. A long fsync writes nothing more, but
 // is woken as its pages reach the disk. Other wake-ups do not count, because a blocked checkpointer may poll.
 func (c Checkpointer) MovedSince(before Checkpointer) bool {
-	return c.PID == before.PID && (c.Written > before.Written || c.InIO && c.Waits > before.Waits)
+	return c.PID == before.PID && (c.Written > before.Written || (c.InIO && c.Waits > before.Waits))
 }
 
 // SampleCheckpointer needs no connection.

@@ -41,7 +41,8 @@ func parsePidFile(dataDir string, text []byte) (PidFileContents, error) {
 	file := PidFileContents{PID: pid, ShmID: -1}
 	if len(lines) > 4 {
 		port, _ := strconv.ParseUint(lines[3], 10, 16)
-		file.Port, file.SocketDir = uint16(port), lines[4]
+		file.Port = uint16(port)
+		file.SocketDir = lines[4]
 		if file.SocketDir != "" && !strings.ContainsAny(file.SocketDir[:1], "/@") { // Patroni's examples use ".".
 			file.SocketDir = filepath.Join(dataDir, file.SocketDir)
 		}

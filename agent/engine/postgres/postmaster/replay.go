@@ -102,8 +102,10 @@ func SampleReplay(dataDir string) Replaying {
 		}
 		if rest, ok := strings.CutPrefix(text, "startup"); ok {
 			verb, segment, _ := strings.Cut(strings.TrimSpace(rest), " ")
-			r.Segment, r.Waits = strings.TrimPrefix(segment, "for "), verb == "waiting"
-			r.Recovers, r.Busy = true, p.State == 'R' || p.State == 'D'
+			r.Segment = strings.TrimPrefix(segment, "for ")
+			r.Waits = verb == "waiting"
+			r.Recovers = true
+			r.Busy = p.State == 'R' || p.State == 'D'
 			r.Measure(p.PID)
 		}
 	}

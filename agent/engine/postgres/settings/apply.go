@@ -74,7 +74,8 @@ func (s *Applier) Apply(
 func (s *Applier) screen(
 	ask sqlconn.BoundQueryFunc, want engine.Shared,
 ) (passed engine.Shared, refused []string, err error) {
-	if passed.Settings, refused, err = s.screenSettings(ask, want.Settings); err != nil {
+	passed.Settings, refused, err = s.screenSettings(ask, want.Settings)
+	if err != nil {
 		return engine.Shared{}, nil, err
 	}
 	for _, rule := range want.Logins {
@@ -105,7 +106,8 @@ func (s *Applier) applySettings(ask sqlconn.BoundQueryFunc, want []engine.Settin
 	target := map[string]*string{} // nil resets it to the value in postgresql.conf
 	for _, one := range want {
 		name := strings.ToLower(one.Name) // equivalent in PostgreSQL
-		target[name], next[name] = &one.Value, there[name]
+		target[name] = &one.Value
+		next[name] = there[name]
 		if former, known := mine[name]; known {
 			next[name] = former
 		}
@@ -135,7 +137,7 @@ func (s *Applier) applySettings(ask sqlconn.BoundQueryFunc, want []engine.Settin
 		}
 		done = append(done, name)
 	}
-	if !maps.EqualFunc(mine, next, func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }) {
+	if !maps.EqualFunc(mine, next, func(a, b *string) bool { return a == b || (a != nil && b != nil && *a == *b) }) {
 		err = s.saveShared(next)
 	}
 	return undo, len(done) > 0, "", err
@@ -167,7 +169,7 @@ func rejectionText(err error) string {
 // because a single string would be one element.
 func alterSystem(name string, value *string) string {
 	// An empty list of libraries would be stored as one library without a name, with which the server does not start.
-	if value == nil || name == PreloadSetting && len(parseLibraries(*value)) == 0 {
+	if value == nil || (name == PreloadSetting && len(parseLibraries(*value)) == 0) {
 		return "alter system reset " + settingName(name)
 	}
 	parts := splitValue(name, *value)

@@ -27,7 +27,8 @@ func (s *Applier) Check(
 	ctx context.Context, ask sqlconn.BoundQueryFunc, want engine.Shared,
 ) (result protocol.SettingsResult, err error) {
 	// Only what passes the screening may reach PostgreSQL.
-	if want, result.Refused, err = s.screen(ask, want); err != nil {
+	want, result.Refused, err = s.screen(ask, want)
+	if err != nil {
 		return result, err
 	}
 	add := func(item string, v verdict) {

@@ -33,7 +33,9 @@ func checkRule(rule string, ssl bool) verdict {
 		words = append(words, withoutQuotes(strings.Join(field, ",")))
 	}
 	method := 4 + slices.IndexFunc(words[4:], func(word string) bool { return !strings.ContainsAny(word, ".:") })
-	kind, isCert, options := words[0], words[method] == "cert", words[method+1:]
+	kind := words[0]
+	isCert := words[method] == "cert"
+	options := words[method+1:]
 	address := checkAddress(words[3:method])
 	isUnusual := func(name string) bool {
 		return len(name) > maxRuleName || strings.HasPrefix(withoutQuotes(name), "/") // a regular expression
@@ -57,7 +59,8 @@ func checkRule(rule string, ssl bool) verdict {
 func checkAddress(words []string) verdict {
 	host, length, hasLength := strings.Cut(words[0], "/")
 	ip, err := netip.ParseAddr(host)
-	isIP, isName := err == nil && ip.Zone() == "", hostName.MatchString(host)
+	isIP := err == nil && ip.Zone() == ""
+	isName := hostName.MatchString(host)
 	switch {
 	case len(words) == 2:
 		if mask, _ := netip.ParseAddr(words[1]); mask.Is4() != ip.Is4() {

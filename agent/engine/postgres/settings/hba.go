@@ -87,7 +87,8 @@ func splitRule(rule string) (fields [][]string, err error) {
 			fields = append(fields, nil)
 		}
 		fields[len(fields)-1] = append(fields[len(fields)-1], m[1])
-		rule, continues = rule[len(m[0]):], m[2] != ""
+		rule = rule[len(m[0]):]
+		continues = m[2] != ""
 	}
 	switch rest := strings.TrimLeft(rule, " \t,"); {
 	case rest == "":
@@ -181,7 +182,8 @@ func sharedRuleError(ask sqlconn.BoundQueryFunc, want int, text []byte) (string,
 func lineOf(text []byte, number string) string {
 	n := 0
 	for line := range bytes.Lines(text) {
-		if n++; fmt.Sprint(n) == number {
+		n++
+		if fmt.Sprint(n) == number {
 			return string(bytes.TrimRight(line, "\r\n"))
 		}
 	}
@@ -219,7 +221,9 @@ func shadowedRules(ask sqlconn.BoundQueryFunc) ([]string, error) {
 					strings.TrimSpace(strings.TrimSuffix(line, pgconf.SharedMark)), lines[i], file[0], before[i].Method))
 			}
 		}
-		before, lines, options = append(before, rule), append(lines, row.Text(6)), append(options, row.Text(7))
+		before = append(before, rule)
+		lines = append(lines, row.Text(6))
+		options = append(options, row.Text(7))
 	}
 	return list, nil
 }

@@ -37,9 +37,11 @@ var (
 // parseList returns the elements that PostgreSQL reads from a list setting in a file, or nil if the syntax is invalid.
 // ALTER SYSTEM quotes each element, so unquoted identifiers must be folded to lower case here.
 func parseList(name, value string) []string {
-	first, fold := firstIdentifier, lowerASCII
+	first := firstIdentifier
+	fold := lowerASCII
 	if name == PreloadSetting {
-		first, fold = firstFileName, func(c rune) rune { return c }
+		first = firstFileName
+		fold = func(c rune) rune { return c }
 	}
 	elements := []string{}
 	for more := strings.Trim(value, " \t") != ""; more; {
@@ -48,7 +50,8 @@ func parseList(name, value string) []string {
 			return nil
 		}
 		elements = append(elements, strings.ReplaceAll(m[1], `""`, `"`)+strings.Map(fold, m[2]))
-		value, more = value[len(m[0]):], m[3] != ""
+		value = value[len(m[0]):]
+		more = m[3] != ""
 	}
 	return elements
 }

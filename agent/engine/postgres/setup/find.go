@@ -47,7 +47,8 @@ func findBelow(root string, running []string) []instance.Config {
 	}
 	for _, file := range glob("etc/postgresql/*/*/postgresql.conf") {
 		cluster := filepath.Dir(file)
-		name, version := filepath.Base(cluster), filepath.Base(filepath.Dir(cluster))
+		name := filepath.Base(cluster)
+		version := filepath.Base(filepath.Dir(cluster))
 		c := instance.Default()
 		c.ConfigFile = file
 		c.DataDir = filepath.Join(root, "var/lib/postgresql", version, name)
@@ -144,7 +145,8 @@ func readProcess(c *instance.Config, pid int) {
 // same, so that an edit of that key moves the server.
 func setListeners(c *instance.Config, settings map[string]string) {
 	hosts := pgconf.SplitList(settings["listen_addresses"])
-	c.Listen, c.ListenAddresses = net.JoinHostPort(externalAddress(hosts), cmp.Or(settings["port"], "5432")), ""
+	c.Listen = net.JoinHostPort(externalAddress(hosts), cmp.Or(settings["port"], "5432"))
+	c.ListenAddresses = ""
 	if len(hosts) > 1 && slices.ContainsFunc(hosts, isExternal) {
 		c.ListenAddresses = settings["listen_addresses"]
 	}
@@ -153,7 +155,8 @@ func setListeners(c *instance.Config, settings map[string]string) {
 			c.SocketDir = dir
 		}
 	}
-	if c.SocketDirs = settings[socketSetting]; c.SocketDirs == c.SocketDir {
+	c.SocketDirs = settings[socketSetting]
+	if c.SocketDirs == c.SocketDir {
 		c.SocketDirs = ""
 	}
 }
@@ -163,7 +166,8 @@ func isExternal(host string) bool { return host != "localhost" && !net.ParseIP(h
 // externalAddress returns the widest or else the first non-loopback host, or "" for all addresses. A server in a pair
 // cannot listen on loopback only.
 func externalAddress(hosts []string) string {
-	first, four := slices.IndexFunc(hosts, isExternal), slices.Contains(hosts, "0.0.0.0")
+	first := slices.IndexFunc(hosts, isExternal)
+	four := slices.Contains(hosts, "0.0.0.0")
 	switch {
 	case first < 0, slices.Contains(hosts, "*"), four && slices.Contains(hosts, "::"):
 		return ""

@@ -38,7 +38,8 @@ func Inspect(ctx context.Context, c instance.Config) (instance.Config, error) {
 	}
 	c.Superuser = in.Cfg.Superuser
 	setConfigFile(&c, running["config_file"])
-	files, given := (&instance.Instance{Cfg: c}).ConfiguredSettings(), readCommandLine(c)
+	files := (&instance.Instance{Cfg: c}).ConfiguredSettings()
+	given := readCommandLine(c)
 	for _, name := range []string{"listen_addresses", socketSetting} {
 		if _, overridden := given[name]; !overridden {
 			running[name] = mergeLists(files[name], running[name]) // An edit may await a restart.

@@ -70,7 +70,8 @@ func listObjectsIn(ctx context.Context, in *instance.Instance, r *postmaster.Run
 		if row.Text(2) != database { // DialLocal falls back to another database.
 			return nil, fmt.Errorf("database %s accepts no connections", database)
 		}
-		what, which := "'an entry of "+catalog+"'", "oid >= 16384"
+		what := "'an entry of " + catalog + "'"
+		which := "oid >= 16384"
 		if row.Text(3) != "99" {
 			what = "pg_describe_object(" + row.Text(0) + ", oid, 0)"
 		}

@@ -36,14 +36,16 @@ func (s Standby) FindAbandoned(primary pgwal.History) (*Abandoned, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the timeline history: %w", err)
 	}
-	a, end := &Abandoned{histories: histories}, s.Replayed.At
+	a := &Abandoned{histories: histories}
+	end := s.Replayed.At
 	if s.Received != end && slices.ContainsFunc(primary, func(span pgwal.Span) bool { return span.Begin == end }) {
 		name := pgwal.SegmentName(s.Replayed.Timeline, end, s.SegmentSize)
 		offset := int64(uint64(end) % s.SegmentSize)
 		if begun, err := s.hasRecord(name, offset); err != nil {
 			return nil, fmt.Errorf("read the WAL after %v: %w", end, err)
 		} else if begun {
-			a.segment, a.offset = name, offset
+			a.segment = name
+			a.offset = offset
 		}
 	}
 	if len(a.histories) == 0 && a.segment == "" {

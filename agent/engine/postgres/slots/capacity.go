@@ -13,9 +13,13 @@ const (
 // assumed to need a WAL sender too.
 func Capacity(maxSenders, maxSlots, foreignSlots int) (replicas int, limit string) {
 	taken := reserved + foreignSlots
-	name, value, each := "max_wal_senders", maxSenders, sendersPerReplica
+	name := "max_wal_senders"
+	value := maxSenders
+	each := sendersPerReplica
 	if maxSlots-taken < (maxSenders-taken)/sendersPerReplica {
-		name, value, each = "max_replication_slots", maxSlots, 1
+		name = "max_replication_slots"
+		value = maxSlots
+		each = 1
 	}
 	return max(0, (value-taken)/each), fmt.Sprintf("%s is %d, of which the pair needs %d, other slots %d and each "+
 		"replica %d; raise it in postgresql.conf on every host, then run witnessctl pair restart",

@@ -85,7 +85,8 @@ func resolveHosts(ctx context.Context, hosts []member) (addresses map[string][]n
 		lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
 		found, err := sqlconn.AddressesOf(lookup, m.address)
 		cancel()
-		if addresses[m.host] = found; err != nil {
+		addresses[m.host] = found
+		if err != nil {
 			// Without the cause, whose text changes with every attempt.
 			unresolved = fmt.Errorf("the address of %s, %s, cannot be resolved", m.host, m.address)
 		}

@@ -80,9 +80,12 @@ func (k *Keeper) SetTopology(t engine.Topology) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !slices.Equal(others, k.others) {
-		k.slotsAt, k.rulesAt = time.Time{}, time.Time{}
+		k.slotsAt = time.Time{}
+		k.rulesAt = time.Time{}
 	}
-	k.others, k.needed, k.isReplica = others, needed, t.Self != t.Primary && t.Self != t.Mirror
+	k.others = others
+	k.needed = needed
+	k.isReplica = t.Self != t.Primary && t.Self != t.Mirror
 }
 
 // SetPeer starts the keeper. Until an operation has named the peer, it is unknown which slot and which rules a pair
@@ -98,7 +101,8 @@ func (k *Keeper) Stop(ctx context.Context) error {
 	return k.runExclusive(ctx, func() error {
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		k.partner, k.prepared = member{}, prepared{}
+		k.partner = member{}
+		k.prepared = prepared{}
 		return nil
 	})
 }
@@ -146,7 +150,11 @@ func (k *Keeper) Observe(state *engine.State, hasKeepSlot bool) (due bool) {
 		return false
 	}
 	if k.run != state.Run {
-		k.run, k.slotsAt, k.rulesAt, k.slotsErr, k.rulesErr = state.Run, time.Time{}, time.Time{}, nil, nil
+		k.run = state.Run
+		k.slotsAt = time.Time{}
+		k.rulesAt = time.Time{}
+		k.slotsErr = nil
+		k.rulesErr = nil
 	}
 	switch {
 	case state.Role != engine.RolePrimary:
@@ -163,7 +171,8 @@ func (k *Keeper) Observe(state *engine.State, hasKeepSlot bool) (due bool) {
 	if k.running || k.partner == (member{}) || clock.Since(k.slotsAt) < slotsInterval {
 		return false
 	}
-	k.running, k.slotsAt = true, clock.Now()
+	k.running = true
+	k.slotsAt = clock.Now()
 	return true
 }
 
@@ -177,7 +186,8 @@ func warn(kind *warning.Kind, text, remedy string, err error) []engine.Warning {
 // Maintain runs one round. The rules come first, because a new replica connects as soon as it has a slot.
 func (k *Keeper) Maintain(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) {
 	k.mu.Lock()
-	hosts, rulesErr := k.others, k.rulesErr
+	hosts := k.others
+	rulesErr := k.rulesErr
 	cleaningUp := len(hosts) == 0
 	if cleaningUp {
 		hosts = []member{k.partner} // It may have joined as a replica.
@@ -198,7 +208,8 @@ func (k *Keeper) Maintain(ctx context.Context, r *postmaster.Run, ask sqlconn.Qu
 	defer k.mu.Unlock()
 	k.running = false
 	if k.run == r.ID && !r.Asked.Load() {
-		k.slotsErr, k.rulesErr = slotsErr, rulesErr
+		k.slotsErr = slotsErr
+		k.rulesErr = rulesErr
 	}
 }
 

@@ -69,7 +69,8 @@ func ReadUsage(ctx context.Context, in *instance.Instance, ask sqlconn.QueryFunc
 	}
 	u := Usage{HasUserSlots: rows[0].Bool(3), NeedsLimit: rows[0].Bool(4)}
 	for i, size := range []*int64{&u.Between, &u.Held, &u.UserHeld} {
-		if *size, err = strconv.ParseInt(rows[0].Text(i), 10, 64); err != nil {
+		*size, err = strconv.ParseInt(rows[0].Text(i), 10, 64)
+		if err != nil {
 			return Usage{}, fmt.Errorf("read how much WAL the slots retain: %w", err)
 		}
 	}
@@ -90,7 +91,8 @@ func EstimateUsage(in *instance.Instance) Usage {
 	names, _ := os.ReadDir(in.Path("pg_replslot"))
 	for _, name := range names {
 		if !strings.HasPrefix(name.Name(), pgconf.ReceiverPrefix) {
-			u.HasUserSlots, u.UserHeld = true, u.Held
+			u.HasUserSlots = true
+			u.UserHeld = u.Held
 		}
 	}
 	return u
@@ -101,6 +103,7 @@ func (u *Usage) readDisk(in *instance.Instance) error {
 	if err := unix.Statfs(in.Path("pg_wal"), &disk); err != nil {
 		return fmt.Errorf("read the WAL disk's free space: %w", err)
 	}
-	u.Disk, u.Free = int64(disk.Blocks)*disk.Frsize, int64(disk.Bavail)*disk.Frsize
+	u.Disk = int64(disk.Blocks) * disk.Frsize
+	u.Free = int64(disk.Bavail) * disk.Frsize
 	return nil
 }

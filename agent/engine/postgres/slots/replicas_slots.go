@@ -41,7 +41,8 @@ func readServer(ctx context.Context, ask sqlconn.QueryFunc) (server, error) {
 		if row[3] == nil {
 			continue
 		}
-		if s.slots[row.Text(3)], err = pgwal.ParseLSN(row.Text(4)); err != nil {
+		s.slots[row.Text(3)], err = pgwal.ParseLSN(row.Text(4))
+		if err != nil {
 			return server{}, err
 		}
 	}
@@ -84,7 +85,9 @@ func (k *Keeper) updateSlots(ctx context.Context, r *postmaster.Run, ask sqlconn
 	return k.runExclusive(ctx, func() error {
 		s, err := readServer(ctx, ask)
 		k.mu.Lock()
-		mirror, others, needed := k.partner.slot, k.others, k.needed
+		mirror := k.partner.slot
+		others := k.others
+		needed := k.needed
 		k.mu.Unlock()
 		if err != nil || mirror == "" {
 			return err

@@ -78,13 +78,13 @@ func ServerAnswered(err error) bool {
 func ByRules(err error) bool {
 	var reported *pgconn.PgError
 	return errors.As(err, &reported) && (reported.Code == CodeNoPassword ||
-		reported.Code == CodeNoLogin && reported.Routine != "InitializeSessionUserId")
+		(reported.Code == CodeNoLogin && reported.Routine != "InitializeSessionUserId"))
 }
 
 // Unreachable reports whether a connection failed before any server had answered.
 func Unreachable(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "dial" || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+	return (ok && op.Op == "dial") || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
 // LoginRefused reports whether a connection failed because of its own credentials or settings.

@@ -24,7 +24,8 @@ func (j *job) moveCertificates() error { return moveCertificates(j.old.Cfg.DataD
 func (j *job) restoreCertificates() error { return moveCertificates(j.DataDir, j.old.Cfg.DataDir) }
 
 func moveCertificates(fromDataDir, toDataDir string) error {
-	from, to := fromDataDir+agentfile.TLS, toDataDir+agentfile.TLS
+	from := fromDataDir + agentfile.TLS
+	to := toDataDir + agentfile.TLS
 	if !filesys.Exists(from) || filesys.Exists(to) {
 		return nil
 	}

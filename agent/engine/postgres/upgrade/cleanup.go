@@ -164,7 +164,8 @@ func (j *job) checkNotShared() error {
 	if err != nil {
 		return err
 	}
-	neighbors, _ := filepath.Glob(filepath.Dir(instance.DirOfVersion(filesys.GlobEscape(j.DataDir), "*")) + "/*/PG_VERSION")
+	neighbors, _ := filepath.Glob(filepath.Dir(instance.DirOfVersion(filesys.GlobEscape(j.DataDir), "*")) +
+		"/*/PG_VERSION")
 	for _, name := range neighbors {
 		dir := filepath.Dir(name)
 		if dir == saved {

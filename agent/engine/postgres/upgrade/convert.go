@@ -72,7 +72,8 @@ func (j *job) ensureNewCluster(ctx context.Context) error {
 func checkSystemIDGrows(oldDir, newDir string) (err error) {
 	var ids [2]uint64
 	for i, dir := range []string{oldDir, newDir} {
-		if ids[i], err = pgwal.ReadSystemID(dir); err != nil {
+		ids[i], err = pgwal.ReadSystemID(dir)
+		if err != nil {
 			return err
 		}
 	}
@@ -240,7 +241,8 @@ func (j *job) nameFullDisk(err error) error {
 
 // explainFailure saves pg_upgrade's logs, and returns an error with the cause that they name.
 func (j *job) explainFailure(output string, cause error) error {
-	from, logs := filepath.Join(j.stagingDir(), "pg_upgrade_output.d"), j.old.Cfg.DataDir+".upgrade-logs"
+	from := filepath.Join(j.stagingDir(), "pg_upgrade_output.d")
+	logs := j.old.Cfg.DataDir + ".upgrade-logs"
 	unsaved := cmp.Or(removeAll(logs), move(from, logs))
 	reason := strings.ReplaceAll(passedCheck.ReplaceAllString(output, ""), from, logs)
 	for _, name := range glob(logs, "*/log/pg_upgrade_server.log") {

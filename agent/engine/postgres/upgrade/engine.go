@@ -70,7 +70,8 @@ func New(configured instance.Config, open OpenFunc) (engine.Engine, error) {
 func (e *Engine) reloadLocked() (err error) {
 	before := e.state.Load()
 	s := *before
-	if s.committed, s.pending, err = instance.ReadUpgrades(e.configured); err != nil {
+	s.committed, s.pending, err = instance.ReadUpgrades(e.configured)
+	if err != nil {
 		return err
 	}
 	if s.server != nil && s.committed.To == before.committed.To {
@@ -79,7 +80,8 @@ func (e *Engine) reloadLocked() (err error) {
 		}
 		return nil
 	}
-	if s.server, s.inst, err = e.open(); err != nil {
+	s.server, s.inst, err = e.open()
+	if err != nil {
 		return err
 	}
 	e.mu.Lock()
@@ -243,7 +245,7 @@ func (e *Engine) FollowUpgrade(
 	ctx context.Context, version uint32, peer engine.Peer, progress func(engine.Progress),
 ) error {
 	err := e.runStep("upgrade the standby", func(s *snapshot) error {
-		if s.isUpgradedTo(version) || !s.pending.Pending() && instance.MajorOf(s.inst.Major()) == int(version) {
+		if s.isUpgradedTo(version) || (!s.pending.Pending() && instance.MajorOf(s.inst.Major()) == int(version)) {
 			return nil
 		}
 		if err := checkUpgradedPrimary(ctx, s.inst, peer, int(version)); err != nil {

@@ -43,7 +43,7 @@ type finisher struct {
 func (f *finisher) start(ctx context.Context, attempt func(context.Context) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.cancel != nil || f.err != nil && clock.Now().Before(f.retryAt) {
+	if f.cancel != nil || (f.err != nil && clock.Now().Before(f.retryAt)) {
 		return f.err
 	}
 	ctx, f.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -69,7 +69,7 @@ func (f *finisher) stop() {
 // observeUnfinished finishes a committed upgrade once the new version is in service, and warns until that is done.
 func (e *Engine) observeUnfinished(ctx context.Context, s *snapshot, state *engine.State) {
 	primary := state.Commits == engine.CommitsAlone || state.Mirror.Attached
-	if !e.finisher.enabled.Load() || !primary && !state.Following {
+	if !e.finisher.enabled.Load() || (!primary && !state.Following) {
 		return
 	}
 	w := warning.UpgradeUnfinished.With(

@@ -39,7 +39,8 @@ func (j *job) installConfig() error {
 
 // installData gives the converted cluster the host's files and the restart gate (rule R10), and moves it into place.
 func (j *job) installData() error {
-	from, to := j.savedDir()+"/", j.stagingDir()+"/"
+	from := j.savedDir() + "/"
+	to := j.stagingDir() + "/"
 	if !filesys.Exists(j.stagingDir()) {
 		return nil
 	}
@@ -97,7 +98,7 @@ func (j *job) copyEntry(from, to string, entry fs.DirEntry) error {
 		return cmp.Or(os.Symlink(string(j.replacePaths([]byte(target))), to), filesys.SyncDir(filepath.Dir(to)))
 	}
 	// Server logs can be large, and clients are waiting.
-	if !info.Mode().IsRegular() || !isConfigFile(from) && os.Link(from, to) == nil {
+	if !info.Mode().IsRegular() || (!isConfigFile(from) && os.Link(from, to) == nil) {
 		return filesys.SyncDir(filepath.Dir(to))
 	}
 	text, err := os.ReadFile(from)

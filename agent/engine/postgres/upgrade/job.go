@@ -61,7 +61,8 @@ func planPaths(configured instance.Config, old *instance.Instance, from, to int)
 // chooseDataDir returns the new version's directory of a versioned layout. The data keeps its path if that directory is
 // on another file system, or if a symbolic link or an unversioned configuration would still name the old path.
 func chooseDataDir(configured instance.Config, old *instance.Instance, to int) string {
-	version, current := strconv.Itoa(to), old.Cfg.DataDir
+	version := strconv.Itoa(to)
+	current := old.Cfg.DataDir
 	next := instance.DirOfVersion(current, version)
 	if next != instance.DirOfVersion(filepath.Clean(configured.DataDir), version) || deviceOf(next) != deviceOf(current) ||
 		configDir(old) == instance.DirOfVersion(configDir(old), version) {

@@ -43,7 +43,8 @@ func (j *job) checkClone(ctx context.Context) error {
 	}
 	needs := map[string]int64{j.old.Cfg.DataDir: headroom}
 	for _, row := range rows {
-		dir, size := cmp.Or(row.Text(0), j.old.Cfg.DataDir), parseSize(row.Text(1))
+		dir := cmp.Or(row.Text(0), j.old.Cfg.DataDir)
+		size := parseSize(row.Text(1))
 		if deviceOf(dir) != deviceOf(filepath.Dir(dir)) {
 			return fmt.Errorf("the tablespace at %s is a mount point, so it cannot be cloned; move it to a subdirectory", dir)
 		}

@@ -60,7 +60,7 @@ func (j *job) stopTools(ctx context.Context) error {
 				continue
 			}
 			// A server's processes overwrite their environment with their title.
-			server := postmaster.InDataDir(pid, j.stagingDir()) || j.Pending() && postmaster.InDataDir(pid, j.savedDir())
+			server := postmaster.InDataDir(pid, j.stagingDir()) || (j.Pending() && postmaster.InDataDir(pid, j.savedDir()))
 			switch {
 			case !server && !j.isMarked(dir):
 				continue
@@ -69,7 +69,8 @@ func (j *job) stopTools(ctx context.Context) error {
 			case postmaster.StartedByUpgrade(pid):
 				err = p.Signal(unix.SIGINT)
 			}
-			if left++; err != nil {
+			left++
+			if err != nil {
 				return err
 			}
 		}

@@ -49,8 +49,8 @@ type record struct {
 	Finished bool `json:"finished"`
 }
 
-// CancelCounter follows one instance. It is safe for concurrent use. All methods but Unconfirmed and SetSuppression may wait
-// for a disk.
+// CancelCounter follows one instance. It is safe for concurrent use. All methods but Unconfirmed and SetSuppression may
+// wait for a disk.
 type CancelCounter struct {
 	File    string // in the state directory; "": nothing is saved
 	DataDir string
@@ -91,13 +91,15 @@ func (c *CancelCounter) update(change func(*record)) error {
 		if text, err := os.ReadFile(c.File); err != nil || json.Unmarshal(text, &c.state) != nil {
 			c.state = record{} // Without a run, the count is unknown.
 		}
-		c.loaded, c.saved = true, c.state
+		c.loaded = true
+		c.saved = c.state
 	}
 	change(&c.state)
 	c.unconfirmed.Store(c.state.Recent.Count + c.state.Older.Count)
 	unmoved := c.state
-	unmoved.Log.Offset, unmoved.Log.Fingerprint = c.saved.Log.Offset, c.saved.Log.Fingerprint
-	if c.File == "" || unmoved == c.saved && c.state.Log.Offset-c.saved.Log.Offset < maxUnsaved {
+	unmoved.Log.Offset = c.saved.Log.Offset
+	unmoved.Log.Fingerprint = c.saved.Log.Fingerprint
+	if c.File == "" || (unmoved == c.saved && c.state.Log.Offset-c.saved.Log.Offset < maxUnsaved) {
 		return nil
 	}
 	text, err := json.Marshal(c.state)
@@ -130,7 +132,9 @@ func (c *CancelCounter) beginLocked(run string, pid int) {
 	if err := r.Log.seekEnd(findLog(c.DataDir, pid)); err != nil {
 		r.Recent.Unknown = err.Error()
 	}
-	c.goal, c.beganAt, c.readAt = CancelSample{}, clock.Now(), clock.Now()
+	c.goal = CancelSample{}
+	c.beganAt = clock.Now()
+	c.readAt = clock.Now()
 }
 
 // Observe reads what the primary has logged, and forgets the waits whose commits the mirror has confirmed.
@@ -163,10 +167,13 @@ func (c *CancelCounter) Observe(s CancelSample) error {
 // confirm applies a sample that was taken after the log was last read. A commit is flushed before it waits.
 func (r *record) confirm(s CancelSample) {
 	if s.Confirmed >= r.OlderEnd {
-		r.Older, r.OlderEnd, r.Recent = r.Recent, s.Flushed, CancelTally{}
+		r.Older = r.Recent
+		r.OlderEnd = s.Flushed
+		r.Recent = CancelTally{}
 	}
 	if s.Confirmed >= r.OlderEnd || r.Older == (CancelTally{}) {
-		r.Older, r.OlderEnd = CancelTally{}, 0
+		r.Older = CancelTally{}
+		r.OlderEnd = 0
 	}
 }
 
@@ -175,7 +182,8 @@ func (c *CancelCounter) readLocked(path string) (found CancelTally) {
 	log := &c.state.Log
 	path = cmp.Or(path, log.Path)
 	var err error
-	if found.Count, err = log.read(c.translations.Load()); errors.Is(err, errTruncated) && c.state.Boot != c.Boot {
+	found.Count, err = log.read(c.translations.Load())
+	if errors.Is(err, errTruncated) && c.state.Boot != c.Boot {
 		err = nil // A power cut takes the end of the log with it, but the saved count stands for that part.
 	}
 	if err == nil && path != log.Path {
@@ -209,7 +217,8 @@ func (c *CancelCounter) finishLocked() {
 	if r.Boot != c.Boot && r.NeedsLog && !r.Log.Stopping {
 		found.Unknown = "the host went down before the end of the server log was read"
 	}
-	r.Recent, r.Finished = r.Recent.plus(found), true
+	r.Recent = r.Recent.plus(found)
+	r.Finished = true
 }
 
 // After returns the canceled waits of a former primary whose commits may end after an LSN.
@@ -237,5 +246,8 @@ func (c *CancelCounter) Suspend() error {
 	if !used {
 		return nil
 	}
-	return c.update(func(r *record) { r.NeedsLog, c.readAt = r.Run != "", clock.Now() })
+	return c.update(func(r *record) {
+		r.NeedsLog = r.Run != ""
+		c.readAt = clock.Now()
+	})
 }

@@ -135,7 +135,8 @@ union all select lower(split_part(c, '=', 1)), split_part(c, '=', 2) from pg_db_
 func FindCancelSuppression(ctx context.Context, ask sqlconn.QueryFunc, pid int) (string, error) {
 	rows, err := ask(ctx, settingsSQL)
 	for _, row := range rows {
-		name, value := row.Text(0), row.Text(1)
+		name := row.Text(0)
+		value := row.Text(1)
 		if name == "lc_messages" && value == "" {
 			env, err := dbuser.ProcessEnvironment(pid)
 			if err != nil {

@@ -80,7 +80,9 @@ func (l *Divergence) FromBegin() {
 // ExtendTo moves the divergence back to an earlier point, after which any commit may have been acknowledged.
 func (l *Divergence) ExtendTo(common pgwal.Point) {
 	l.Common, l.Discard = common, uint64(l.Own.End().At-common.At)
-	l.Diverged, l.WaitingLimit, l.Replicated = true, 0, false
+	l.Diverged = true
+	l.WaitingLimit = 0
+	l.Replicated = false
 }
 
 // Discarded is one line of the record of discarded WAL, and the header of a summary.
@@ -126,7 +128,8 @@ type Summary struct {
 // Divergence returns the figures for the statement of loss.
 func (s Summary) Divergence() engine.Divergence {
 	d := engine.Divergence{Commits: int64(s.Committed), Bytes: s.Bytes, Span: s.Span, SavedIn: s.Directory}
-	d.Unacknowledged, d.CanceledWaits = s.Unacknowledged, s.CanceledWaits
+	d.Unacknowledged = s.Unacknowledged
+	d.CanceledWaits = s.CanceledWaits
 	d.Replicated = s.NoSignOfLoss && !s.Unacknowledged // No other commits get that verdict.
 	if s.CanceledWaits == 0 && s.CanceledUnknown != "" {
 		d.CanceledWaits = -1
@@ -266,7 +269,8 @@ func Parse(text []byte) datadir.SavedSummary {
 	if json.Unmarshal(text, &s) != nil || s.Time == "" {
 		return datadir.SavedSummary{}
 	}
-	complete, found := s.Incomplete == "", s.HasCommits()
+	complete := s.Incomplete == ""
+	found := s.HasCommits()
 	// An incomplete summary may have missed commits, unless there was no diverged WAL to read.
 	nothingFound := !found && (complete || s.Bytes == 0)
 	parsed := datadir.SavedSummary{Directory: s.Directory, Evidence: datadir.Evidence{

@@ -69,14 +69,17 @@ func findTranslation(catalog []byte, prefix string) []byte {
 		return uint64(order.Uint32(catalog[at:]))
 	}
 	readEntry := func(at uint64) []byte {
-		length, begin := readNumber(at), readNumber(at+4)
+		length := readNumber(at)
+		begin := readNumber(at + 4)
 		if begin+length > size {
 			return nil
 		}
 		return catalog[begin : begin+length]
 	}
 	const entrySize = 8
-	count, originals, translated := readNumber(8), readNumber(12), readNumber(16)
+	count := readNumber(8)
+	originals := readNumber(12)
+	translated := readNumber(16)
 	for i := range min(count, size/entrySize) {
 		if bytes.HasPrefix(readEntry(originals+i*entrySize), []byte(prefix)) {
 			return readEntry(translated + i*entrySize)

@@ -152,7 +152,8 @@ func (d *Dump) recordOutcome(t *transaction, desc string) {
 			break
 		}
 		if part := d.transactions[xid]; part != nil && part != t {
-			t.Records, t.Bytes = t.Records+part.Records, t.Bytes+part.Bytes
+			t.Records = t.Records + part.Records
+			t.Bytes = t.Bytes + part.Bytes
 			delete(d.transactions, xid)
 		}
 	}

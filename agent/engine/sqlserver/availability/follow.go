@@ -112,7 +112,8 @@ func (e *Engine) resetStuck(ctx context.Context, stuck func(view) bool) {
 
 // awaitStream waits until every database is replicating, and resumes data movement where that discards nothing.
 func (e *Engine) awaitStream(ctx context.Context, there views, progress func(engine.Progress)) error {
-	begun, reported := clock.Now(), ""
+	begun := clock.Now()
+	reported := ""
 	resumed := map[string]bool{}
 	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, sqlserver.PollInterval) {
 		l, err := e.poll(ctx)

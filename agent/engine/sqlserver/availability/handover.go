@@ -22,7 +22,8 @@ const rollbackTimeout = 10 * time.Second
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	t := &task{peer: peer}
 	err := e.Perform(ctx, "hand over to "+peer.Host, func(ctx context.Context) (err error) {
-		if t.snapshot, err = e.poll(ctx); err != nil {
+		t.snapshot, err = e.poll(ctx)
+		if err != nil {
 			return err
 		}
 		if err := e.checkGroups(t.snapshot, peer); err != nil {

@@ -95,7 +95,8 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 func (e *Engine) newReleasePlan() *supervisor.Plan[*task] {
 	return supervisor.NewPlan(supervisor.Release,
 		supervisor.Required("majority", checkThirdVotes, func(ctx context.Context, t *task) (err error) {
-			if t.snapshot, err = e.poll(ctx); err == nil {
+			t.snapshot, err = e.poll(ctx)
+			if err == nil {
 				e.regainMajority(ctx, t.snapshot)
 			}
 			return err

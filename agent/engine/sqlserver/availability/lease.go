@@ -87,7 +87,10 @@ func (w *writeLease) setGroups(names []string) {
 }
 
 func (w *writeLease) setAgentLease(left time.Duration) {
-	w.updateState(func(s *leaseState) { s.agentExpiry, s.unmanaged = clock.Now().Add(left), false })
+	w.updateState(func(s *leaseState) {
+		s.agentExpiry = clock.Now().Add(left)
+		s.unmanaged = false
+	})
 }
 
 func (w *writeLease) setPairLease(lease time.Duration) {
@@ -99,13 +102,18 @@ func (w *writeLease) keepUnmanaged() {
 }
 
 func (w *writeLease) start() {
-	w.updateState(func(s *leaseState) { s.stopped, s.unmanaged = false, false })
+	w.updateState(func(s *leaseState) {
+		s.stopped = false
+		s.unmanaged = false
+	})
 }
 
 // stop cancels the running renewal and blocks further ones until start.
 func (w *writeLease) stop() {
 	w.updateState(func(s *leaseState) {
-		s.stopped, s.unmanaged, s.longer = true, false, time.Time{}
+		s.stopped = true
+		s.unmanaged = false
+		s.longer = time.Time{}
 		if w.cancel != nil {
 			w.cancel()
 		}
@@ -160,7 +168,10 @@ func (w *writeLease) renew(ctx context.Context, least time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	began := clock.Now()
-	s := w.updateState(func(s *leaseState) { s.renewed, w.cancel = began, cancel })
+	s := w.updateState(func(s *leaseState) {
+		s.renewed = began
+		w.cancel = cancel
+	})
 	seconds := max(s.nextValidity(began, w.maxValidity), least)
 	if s.stopped || seconds == 0 {
 		return nil
@@ -171,20 +182,23 @@ func (w *writeLease) renew(ctx context.Context, least time.Duration) error {
 		defer cancel()
 	}
 	var failure error
-	longer, missing := false, ""
+	longer := false
+	missing := ""
 	for _, group := range s.groups {
 		err := retryOnce(ctx, func() error { return w.client.Exec(ctx, sqlserver.GroupLease(group, seconds)) })
 		switch sqlserver.NumberOf(err) {
 		case errorLongerLease:
 			longer = true
 		case errorNoLease:
-			missing, failure = group, err
+			missing = group
+			failure = err
 		default:
 			failure = cmp.Or(failure, err)
 		}
 	}
 	s = w.updateState(func(s *leaseState) {
-		if s.missing = missing; failure == nil && !s.stopped && !s.unmanaged {
+		s.missing = missing
+		if failure == nil && !s.stopped && !s.unmanaged {
 			s.noteRenewal(began, seconds, longer)
 		}
 	})
@@ -200,7 +214,8 @@ func (s *leaseState) noteRenewal(began time.Time, seconds time.Duration, refused
 	asked := began.Add(seconds)
 	switch {
 	case !refused:
-		s.expiry, s.longer = clock.Now().Add(seconds), time.Time{}
+		s.expiry = clock.Now().Add(seconds)
+		s.longer = time.Time{}
 	case s.longer.IsZero() && (asked.After(s.expiry) || s.expiry.After(s.agentExpiry)):
 		s.longer = began
 	}

@@ -36,7 +36,8 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	s.Warnings = slices.Concat(groupWarnings(l, e.Config, m), e.lease.warnings(),
 		e.LoginWarnings("", l.any(view.isPrimary)))
 	if why := l.firstProblem(refusesClients); why != "" {
-		s.RefusesClients, s.Step = true, "SQL Server refuses clients: "+why
+		s.RefusesClients = true
+		s.Step = "SQL Server refuses clients: " + why
 	}
 	if !l.any(view.exists) {
 		return s, nil
@@ -48,7 +49,8 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	var health sqlserver.Verdict
 	if !e.unpaired.Load() {
 		health = e.checkHealth(ctx, l)
-		s.Stalled, s.ServeIn = health.Stalled, health.ServeIn
+		s.Stalled = health.Stalled
+		s.ServeIn = health.ServeIn
 		s.Warnings = append(s.Warnings, health.Problems...)
 		if checkUsable(l.views) == nil {
 			s.Warnings = append(s.Warnings, e.checkReadiness(ctx, l)...)
@@ -65,10 +67,12 @@ func (e *Engine) stoppedState() engine.State {
 	var s engine.State
 	m := e.memory.Read()
 	if m.Group != "" {
-		s.SystemID, s.Data = systemID(m.Group), engine.DataPresent
+		s.SystemID = systemID(m.Group)
+		s.Data = engine.DataPresent
 	}
 	// It restarts as RESOLVING with the same data, and Promote checks the rest.
-	if s.Promotable = m.allSynchronized(); !s.Promotable {
+	s.Promotable = m.allSynchronized()
+	if !s.Promotable {
 		s.NotPromotable = "the instance is stopped"
 	}
 	return s
@@ -78,8 +82,12 @@ func (e *Engine) stoppedState() engine.State {
 // RESOLVING, so it counts as primary only if it was seen as primary in this run.
 func (e *Engine) refusedState(run, refusal string) engine.State {
 	s := e.stoppedState()
-	s.Running, s.Run, s.Role, s.Refused = true, run, engine.RoleMirror, refusal
-	s.Promotable, s.NotPromotable = false, refusal
+	s.Running = true
+	s.Run = run
+	s.Role = engine.RoleMirror
+	s.Refused = refusal
+	s.Promotable = false
+	s.NotPromotable = refusal
 	if m := e.memory.Read(); m.PrimaryRun == run || m.Alone == run {
 		s.Role = engine.RolePrimary
 	}
@@ -97,7 +105,8 @@ func (e *Engine) refusedState(run, refusal string) engine.State {
 func (e *Engine) stateOf(l snapshot, m stored) engine.State {
 	s := engine.State{Running: true, Run: l.run}
 	if l.id() != "" {
-		s.SystemID, s.Data = systemID(l.id()), engine.DataPresent
+		s.SystemID = systemID(l.id())
+		s.Data = engine.DataPresent
 	}
 	switch err := checkUsable(l.views); {
 	case err != nil:
@@ -223,7 +232,9 @@ func (e *Engine) describeDatabases(v view, health sqlserver.Verdict) (list []eng
 		}
 		// A primary's own copy always shows as synchronized, so display the mirror's state.
 		if there, ok := remote[d.GroupID]; v.isPrimary() && ok {
-			s.Status, d.Suspended, d.SuspendReason = sqlserver.PascalCase(there.State), there.Suspended, there.SuspendReason
+			s.Status = sqlserver.PascalCase(there.State)
+			d.Suspended = there.Suspended
+			d.SuspendReason = there.SuspendReason
 		} else if v.isPrimary() {
 			s.Status = "Disconnected"
 		}

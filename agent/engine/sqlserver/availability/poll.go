@@ -44,7 +44,8 @@ func readSnapshot(ctx context.Context, client *sqlserver.Client, names []string)
 	}
 	l.views, l.outside = selectGroups(names, groups)
 	l.views, l.missing = l.splitMissing()
-	if l.states, err = client.Databases(ctx); err != nil {
+	l.states, err = client.Databases(ctx)
+	if err != nil {
 		return snapshot{}, err
 	}
 	own := map[string]bool{}
@@ -67,7 +68,8 @@ func (e *Engine) poll(ctx context.Context) (snapshot, error) {
 		return snapshot{}, sqlserver.ErrStopped
 	}
 	l, err := readSnapshot(ctx, e.Client, e.Config.GroupNames())
-	if l.run = p.Run; err == nil {
+	l.run = p.Run
+	if err == nil {
 		e.recordSnapshot(l)
 	}
 	return l, err

@@ -50,7 +50,8 @@ func (e *Engine) newPromotePlan() *supervisor.Plan[*task] {
 
 // openGroups starts the instance if it is stopped.
 func (e *Engine) openGroups(ctx context.Context, t *task) (err error) {
-	if t.snapshot, err = sqlserver.Running(ctx, e.Instance, e.poll); err != nil {
+	t.snapshot, err = sqlserver.Running(ctx, e.Instance, e.poll)
+	if err != nil {
 		return err
 	}
 	return e.checkGroups(t.snapshot, t.peer)
@@ -91,7 +92,8 @@ func (e *Engine) proveCurrent(ctx context.Context, t *task) error {
 				err, partnerErr.Error(), forceAdvice(t.views))
 		}
 	}
-	if t.snapshot, err = e.poll(ctx); err != nil {
+	t.snapshot, err = e.poll(ctx)
+	if err != nil {
 		return err
 	}
 	if err := checkSequence(t.views, there); err != nil {

@@ -29,7 +29,8 @@ func checkRights(_ context.Context, t *task) error { return t.rights }
 
 // checkReadiness returns the latest result of the dry runs for the instance's role, and starts the next round.
 func (e *Engine) checkReadiness(ctx context.Context, l snapshot) []engine.Warning {
-	primary, synchronized := l.any(view.isPrimary), l.all(view.isSynchronized)
+	primary := l.any(view.isPrimary)
+	synchronized := l.all(view.isSynchronized)
 	upstream := ""
 	if l.all(view.isReplicating) {
 		e.mu.Lock()

@@ -22,7 +22,9 @@ type stored struct {
 
 // Clone returns a deep copy.
 func (s stored) Clone() stored {
-	s.Synchronized, s.Pinned, s.WasPrimary = maps.Clone(s.Synchronized), maps.Clone(s.Pinned), maps.Clone(s.WasPrimary)
+	s.Synchronized = maps.Clone(s.Synchronized)
+	s.Pinned = maps.Clone(s.Pinned)
+	s.WasPrimary = maps.Clone(s.WasPrimary)
 	return s
 }
 
@@ -44,7 +46,7 @@ func (s stored) withSnapshot(l snapshot) stored {
 		if v.isPrimary() {
 			next.PrimaryRun = l.run
 		}
-		if v.isPrimary() || v.isResolving() && s.WasPrimary[v.Group.ID] {
+		if v.isPrimary() || (v.isResolving() && s.WasPrimary[v.Group.ID]) {
 			next.WasPrimary[v.Group.ID] = true
 		}
 		for _, d := range v.localDatabases() {

@@ -73,7 +73,7 @@ func (v view) remoteDatabases() []database {
 // localReplica returns the local replica; false if it is not listed.
 func (v view) localReplica() (sqlserver.ReplicaRow, bool) {
 	return findUnique(v.Replicas, func(r sqlserver.ReplicaRow) bool {
-		return r.Local || r.ID != "" && r.ID == v.Group.ReplicaID
+		return r.Local || (r.ID != "" && r.ID == v.Group.ReplicaID)
 	})
 }
 

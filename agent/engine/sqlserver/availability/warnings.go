@@ -130,7 +130,8 @@ func suspendedWarning(d database, reason string) engine.Warning {
 		w.Text = d.Database + " was suspended by a forced failover: RESUME would discard every commit that this copy has " +
 			"and the new primary has not"
 	case "SUSPEND_FROM_USER":
-		w.Text, w.Remedy = d.Database+" was suspended manually", "resume it here when that work is over"
+		w.Text = d.Database + " was suspended manually"
+		w.Remedy = "resume it here when that work is over"
 	}
 	w.Command = sqlserver.HadrResume(d.Database).Text()
 	return w

@@ -40,7 +40,7 @@ func allChecks() []check {
 
 func (c check) matches(selector string) bool {
 	suite, _, _ := strings.Cut(c.name, "/")
-	return selector == c.name || selector == suite || selector == linkCutTag && c.needs&needsLinkCut != 0
+	return selector == c.name || selector == suite || (selector == linkCutTag && c.needs&needsLinkCut != 0)
 }
 
 // List prints the name and purpose of every check.

@@ -24,7 +24,9 @@ func Command(line string) Action {
 		defer os.Remove(output.Name()) //nolint:errcheck // Windows refuses while a background process has it open
 		defer output.Close()
 		cmd := shellCommand(ctx, line)
-		cmd.Stdout, cmd.Stderr, cmd.WaitDelay = output, output, time.Second
+		cmd.Stdout = output
+		cmd.Stderr = output
+		cmd.WaitDelay = time.Second
 		if err := cmd.Run(); err != nil {
 			printed, _ := os.ReadFile(output.Name()) // it only adds detail to err
 			return fmt.Errorf("run %q: %w: %s", line, err, engine.OneLine(string(printed)))

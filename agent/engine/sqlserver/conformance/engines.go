@@ -69,7 +69,8 @@ func (r *run) engineConfig(s *server, login func(*sqlserver.Config)) (sqlserver.
 	if r.fixture == mirroredDatabases {
 		config.Databases = r.databases
 	} else {
-		config.Groups, config.ConfigurationReplica = r.groups, r.c.Address
+		config.Groups = r.groups
+		config.ConfigurationReplica = r.c.Address
 	}
 	if r.fixture == leasedGroups {
 		config.WriteLease = writeLease

@@ -78,7 +78,8 @@ func (s *server) readInventory(ctx context.Context) (inventory, error) {
 		return inv, err
 	}
 	keys, err := s.client().Admin(ctx, tsql.MasterKey())
-	inv.endpoint, inv.masterKey = endpoint.Name, len(keys) > 0
+	inv.endpoint = endpoint.Name
+	inv.masterKey = len(keys) > 0
 	return inv, err
 }
 

@@ -170,7 +170,9 @@ func (r *run) recordOutcome(what string, expected int32, statement step) step {
 }
 
 func (r *run) askMirroringErrors() []step {
-	a, b, d := r.a, r.b, r.databases[0]
+	a := r.a
+	b := r.b
+	d := r.databases[0]
 	const tooLong = 40000
 	suspended := r.await("wait for SUSPENDED", func(ctx context.Context) error {
 		sessions, err := r.readSessions(ctx, a)

@@ -141,7 +141,7 @@ func (r *run) witnessIs(witness string) step {
 	return r.await(fmt.Sprintf("wait for the witness to be %q", witness), func(ctx context.Context) error {
 		sessions, err := r.readSessions(ctx, r.a)
 		for _, s := range sessions {
-			if !sqlserver.SamePartnerAddress(s.Witness, witness) || witness != "" && s.WitnessState != connected {
+			if !sqlserver.SamePartnerAddress(s.Witness, witness) || (witness != "" && s.WitnessState != connected) {
 				return fmt.Errorf("the witness of %s is %q, %s", s.Database, s.Witness, s.WitnessState)
 			}
 		}

@@ -11,7 +11,8 @@ import (
 )
 
 func (r *run) createMirroring() []step {
-	r.databases, r.groups = numberedNames("db", r.Databases), nil
+	r.databases = numberedNames("db", r.Databases)
+	r.groups = nil
 	r.printProgress("creating and mirroring %d databases", len(r.databases))
 	steps := r.createDatabases()
 	for _, database := range r.databases {
@@ -87,7 +88,7 @@ func (r *run) sessionsAre(s *server, role string, states ...string) step {
 	return r.await(what, func(ctx context.Context) error {
 		sessions, err := r.readSessions(ctx, s)
 		for _, session := range sessions {
-			if session.Role != role || len(states) > 0 && !slices.Contains(states, session.State) {
+			if session.Role != role || (len(states) > 0 && !slices.Contains(states, session.State)) {
 				return fmt.Errorf("%s is %s %s", session.Database, session.Role, session.State)
 			}
 		}

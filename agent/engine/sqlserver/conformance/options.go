@@ -126,12 +126,13 @@ func (o Options) adminConfig(address string) sqlserver.Config {
 	remote := sqlserver.RemoteConfig{
 		Certificate: c.Certificate, Fingerprints: c.Fingerprints, TrustServerCertificate: c.TrustServerCertificate,
 	}
-	c.Partner, c.ConfigurationReplicaTLS = remote, remote
+	c.Partner = remote
+	c.ConfigurationReplicaTLS = remote
 	return c
 }
 
 func (o Options) selectedChecks() []check {
 	return slices.DeleteFunc(allChecks(), func(c check) bool {
-		return len(o.Only) > 0 && !slices.ContainsFunc(o.Only, c.matches) || slices.ContainsFunc(o.Skip, c.matches)
+		return (len(o.Only) > 0 && !slices.ContainsFunc(o.Only, c.matches)) || slices.ContainsFunc(o.Skip, c.matches)
 	})
 }

@@ -44,7 +44,8 @@ func (r *run) awaitLogin(s *server) step {
 		err := s.readProperties(ctx)
 		if refusal := sqlserver.Refusal(err); refusal != "" && sqlserver.ClassOf(err) != sqlserver.ClassRetry {
 			// A container refuses logins briefly while it sets the sa password, but many more attempts could lock the login.
-			if refusals++; refusals < maxRefusals {
+			refusals++
+			if refusals < maxRefusals {
 				return errors.Join(err, sleepStep(r.seconds(refusalDelaySeconds))(ctx))
 			}
 			return finalError{fmt.Errorf("%s\n%s", refusal, loginAdvice)}

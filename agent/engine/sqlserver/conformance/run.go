@@ -103,7 +103,8 @@ func newRun(o Options) (*run, error) {
 	for _, s := range o.Servers {
 		r.servers = append(r.servers, &server{Server: s, config: r.adminConfig(s.Address)})
 	}
-	r.a, r.b = r.servers[0], r.servers[1]
+	r.a = r.servers[0]
+	r.b = r.servers[1]
 	if len(r.servers) > 2 {
 		r.c = r.servers[2]
 	}
@@ -192,7 +193,8 @@ func (r *run) prepareEndpoints(ctx context.Context) error {
 // runCheck also reports whether the check failed before its first step.
 func (r *run) runCheck(ctx context.Context, c check) (result Result, setupFailed bool) {
 	elapsed := startStopwatch()
-	r.answers, r.afterCheck = nil, nil
+	r.answers = nil
+	r.afterCheck = nil
 	r.recorder.Step(c.name + "/setup")
 	err := r.setUp(ctx, c.fixture)
 	if setupFailed = err != nil; setupFailed {

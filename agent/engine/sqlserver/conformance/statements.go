@@ -40,7 +40,11 @@ func (r *run) createLogin(login string, mode sqlserver.Mode) (step, func(*sqlser
 		}
 		return r.do(ctx, steps...)
 	}
-	return create, func(c *sqlserver.Config) { c.User, c.PasswordFile, c.PasswordEnv = login, passwordFile, "" }
+	return create, func(c *sqlserver.Config) {
+		c.User = login
+		c.PasswordFile = passwordFile
+		c.PasswordEnv = ""
+	}
 }
 
 // withClient returns a step that has a client of its own for s. login adjusts the configuration, if not nil.

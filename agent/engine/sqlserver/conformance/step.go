@@ -47,7 +47,8 @@ func (e finalError) Unwrap() error { return e.error }
 
 // retry repeats attempt until it succeeds, returns a finalError, or ctx ends.
 func (r *run) retry(ctx context.Context, what string, attempt step) error {
-	elapsed, nextProgress := startStopwatch(), progressInterval
+	elapsed := startStopwatch()
+	nextProgress := progressInterval
 	var last error
 	for {
 		err := attempt(ctx)

@@ -241,7 +241,8 @@ func (r *report) gateHidesPartner() bool {
 // awaitsPartnerCertificate reports whether the login to the partner failed before SQL Server saw it, while the only way
 // to verify its certificate is a report from its agent, which has not come yet.
 func (r *report) awaitsPartnerCertificate() bool {
-	keys, err := r.config.Partner, r.partner.err
+	keys := r.config.Partner
+	err := r.partner.err
 	configured := keys.Certificate != "" || keys.ServerName != "" || len(keys.Fingerprints) > 0 ||
 		keys.TrustServerCertificate
 	return !configured && !r.partnerReported && sqlserver.Refusal(err) != "" && sqlserver.NumberOf(err) == 0
@@ -268,7 +269,8 @@ func (r *report) judgePartnerInstance() {
 
 func (r *report) judgePartnerVersion() {
 	const name = checkPartner + " version"
-	primary, mirror := r.local, r.partner
+	primary := r.local
+	mirror := r.partner
 	if slices.ContainsFunc(r.pairDatabases(), r.partner.Writable) {
 		primary, mirror = mirror, primary
 	}
@@ -293,18 +295,20 @@ func (r *report) judgePartnerVersion() {
 // judgeSID checks that the probe's database user maps to the agent's login on both instances.
 func (r *report) judgeSID() {
 	if len(r.config.Probe) == 0 || r.config.User == "" || !r.local.isKnown() || !r.partner.isKnown() ||
-		r.local.Sysadmin && r.partner.Sysadmin {
+		(r.local.Sysadmin && r.partner.Sysadmin) {
 		return
 	}
 	const name = checkPartner + " SID"
 	login := strings.ToLower(r.config.User)
-	here, there := r.local.Logins[login], r.partner.Logins[login]
+	here := r.local.Logins[login]
+	there := r.partner.Logins[login]
 	if here != "" && here == there {
 		r.good(name, "%s has the same SID on both instances", r.config.User)
 		return
 	}
 	// The databases' users have the primary's SID, so the other instance is the one to change.
-	keep, change := r.local, r.partner
+	keep := r.local
+	change := r.partner
 	if r.partner.Writable(r.config.Probe[0]) {
 		keep, change = change, keep
 	}

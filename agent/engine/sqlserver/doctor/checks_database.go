@@ -70,7 +70,7 @@ func (r *report) judgeProbes() {
 func (r *report) judgeOutsiders() {
 	inside := r.pairDatabases()
 	if r.mode == sqlserver.ModeRescue || len(inside) == 0 ||
-		r.mode == sqlserver.ModeAvailability && len(r.pairGroups()) < len(r.config.GroupNames()) {
+		(r.mode == sqlserver.ModeAvailability && len(r.pairGroups()) < len(r.config.GroupNames())) {
 		return // While a group is missing, it is not known which databases are meant for it.
 	}
 	const name = "outside the pair"
@@ -78,7 +78,8 @@ func (r *report) judgeOutsiders() {
 	var groups, databases []string
 	for _, g := range r.local.Groups {
 		if !slices.ContainsFunc(r.pairGroups(), func(own Group) bool { return own.Name == g.Name }) {
-			groups, inside = append(groups, g.Name), append(inside, g.Databases...)
+			groups = append(groups, g.Name)
+			inside = append(inside, g.Databases...)
 		}
 	}
 	for _, d := range r.local.Databases {

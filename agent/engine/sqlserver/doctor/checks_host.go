@@ -101,7 +101,8 @@ func (r *report) listenPort() int {
 // start.
 func (r *report) judgeListen() {
 	const name = "listen port"
-	port, i := r.listenPort(), r.host.installed
+	port := r.listenPort()
+	i := r.host.installed
 	stored := port
 	var fix []recipe.Step
 	if i != nil {
@@ -132,7 +133,8 @@ func (r *report) judgeListen() {
 // judgeGate checks the only fence of a Windows host that holds when the agent is gone.
 func (r *report) judgeGate() {
 	const name = "exclusive gate"
-	port, i := r.listenPort(), r.host.installed
+	port := r.listenPort()
+	i := r.host.installed
 	var loopback []recipe.Step
 	if i != nil && !i.LoopbackOnly() {
 		loopback = r.shellSteps(i.LoopbackCommands(port)...)
@@ -166,8 +168,8 @@ func (r *report) judgeKernel() {
 	const name = "kernel"
 	var major, minor int
 	_, err := fmt.Sscanf(r.host.kernel, "%d.%d", &major, &minor)
-	if s := r.host.service; s.err == nil && s.running ||
-		err == nil && cmp.Or(cmp.Compare(major, 5), cmp.Compare(minor, 3)) >= 0 {
+	if s := r.host.service; (s.err == nil && s.running) ||
+		(err == nil && cmp.Or(cmp.Compare(major, 5), cmp.Compare(minor, 3)) >= 0) {
 		r.good(name, "Linux %s", r.host.kernel)
 		return
 	}

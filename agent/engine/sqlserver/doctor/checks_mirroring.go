@@ -142,7 +142,8 @@ func (r *report) judgeRescue(sessions []sqlserver.MirroringRow) {
 		}
 	}
 	for _, s := range sessions {
-		name, principal := checkWitness+" of "+s.Database, r.principalOf(s)
+		name := checkWitness + " of " + s.Database
+		principal := r.principalOf(s)
 		switch {
 		case s.Safety != sqlserver.SafetyIsFull:
 			r.bad(name, recipe.RunOwn(principal, sqlserver.SafetyFull(s.Database)),

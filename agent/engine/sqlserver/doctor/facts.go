@@ -79,7 +79,7 @@ const (
 )
 
 func (p probe) isMissing() bool {
-	return p.on != nil && (p.err == nil && p.rows == 0 ||
+	return p.on != nil && ((p.err == nil && p.rows == 0) ||
 		slices.Contains([]int32{errInvalidObject, errPermissionDenied, errNoDatabaseUser}, sqlserver.NumberOf(p.err)))
 }
 

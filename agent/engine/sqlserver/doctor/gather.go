@@ -95,7 +95,8 @@ func (e *Examiner) readInstance(ctx context.Context, client *sqlserver.Client) i
 	defer cancel()
 	defer client.Close()
 	i := instance{address: client.Address()}
-	if i.Server, i.err = Inspect(ctx, client); i.err != nil {
+	i.Server, i.err = Inspect(ctx, client)
+	if i.err != nil {
 		return i
 	}
 	if recipe.NeedsSysadmin(e.mode) && !i.Sysadmin {

@@ -42,7 +42,7 @@ func (r *report) judgeListeners() {
 	allFenced := err != nil || fenced.IsUnspecified()
 	var open []string
 	for _, l := range r.listeners {
-		if !l.Addr().IsLoopback() && (int(l.Port()) != r.listenPort() || !allFenced && l.Addr() != fenced) {
+		if !l.Addr().IsLoopback() && (int(l.Port()) != r.listenPort() || (!allFenced && l.Addr() != fenced)) {
 			open = append(open, l.String())
 		}
 	}

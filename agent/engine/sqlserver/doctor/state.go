@@ -98,7 +98,8 @@ func (s *State) readEndpoint(ctx context.Context, client *sqlserver.Client) erro
 }
 
 func (s *State) readDatabases(ctx context.Context, client *sqlserver.Client) (err error) {
-	if s.Databases, err = client.Databases(ctx); err != nil {
+	s.Databases, err = client.Databases(ctx)
+	if err != nil {
 		return err
 	}
 	s.Sessions, err = client.Mirroring(ctx)
@@ -138,7 +139,9 @@ func (s *State) readGroups(ctx context.Context, client *sqlserver.Client) error 
 		if err := cmp.Or(stateErr, replicasErr, copiesErr); err != nil {
 			return err
 		}
-		g.Role, g.Replicas, g.Copies = state.Role, replicas, copies
+		g.Role = state.Role
+		g.Replicas = replicas
+		g.Copies = copies
 		s.Groups = append(s.Groups, g)
 	}
 	return nil

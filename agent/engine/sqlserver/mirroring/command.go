@@ -66,7 +66,7 @@ func manualFailover(name string) change {
 		database: name, statement: sqlserver.PartnerFailover(name), reached: database.isMirror,
 		underway: func(d database) bool {
 			return d.isRecovering() ||
-				d.isPrincipal() && (d.State == sqlserver.StatePendingFailover || d.State == sqlserver.StateSynchronizing)
+				(d.isPrincipal() && (d.State == sqlserver.StatePendingFailover || d.State == sqlserver.StateSynchronizing))
 		},
 	}
 }

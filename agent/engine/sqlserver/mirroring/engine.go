@@ -97,11 +97,14 @@ func (e *Engine) Close() error { return e.Instance.Close(e.memory.Save) }
 func (e *Engine) recordExit(run string) {
 	at := clock.Now()
 	e.mu.Lock()
-	last, maxAge := e.last, e.maxProofAge
+	last := e.last
+	maxAge := e.maxProofAge
 	if run != "" && last.run != run {
 		last = pollSummary{}
 	}
-	e.last, e.held, e.handed = pollSummary{}, "", ""
+	e.last = pollSummary{}
+	e.held = ""
+	e.handed = ""
 	e.mu.Unlock()
 	var recorded *exitRecord
 	e.memory.Set(func(m *stored) {
@@ -115,7 +118,8 @@ func (e *Engine) recordExit(run string) {
 				end.Sequences[guid] = o.Sequence
 			}
 		}
-		m.Ended, m.Opened = &end, nil
+		m.Ended = &end
+		m.Opened = nil
 		recorded = &end
 	})
 	if recorded != nil {

@@ -120,7 +120,7 @@ func roleOf(l snapshot, m stored, joining bool) (engine.Role, string) {
 	}
 	for _, d := range l.unit {
 		if isOpened(d, m) {
-			if l.isSplit() || len(principals) == len(l.unit) && len(l.namesWhere(unopenedPrincipal(m))) == 0 {
+			if l.isSplit() || (len(principals) == len(l.unit) && len(l.namesWhere(unopenedPrincipal(m))) == 0) {
 				return engine.RolePrimary, ""
 			}
 		}

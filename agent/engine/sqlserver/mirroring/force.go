@@ -43,7 +43,8 @@ func (e *Engine) forceService(ctx context.Context, p *promotion) error {
 		if len(l.namesWhere(database.isMirror)) < left {
 			continue
 		}
-		if failed++; failed == 1 {
+		failed++
+		if failed == 1 {
 			// The partner is known to be running, so it gets a longer timeout than a host that may be down.
 			p.snapshot = l
 			if err := e.handBackWithin(ctx, p, pollTimeout); err != nil || p.snapshot.all(database.isPrincipal) {
@@ -77,7 +78,7 @@ func (e *Engine) forceOnce(ctx context.Context, l snapshot, proofs map[string]pr
 			// Also stop once it is unsafe to send the statement; the caller determines why.
 			reached: func(d database) bool {
 				forced = d.isPrincipal()
-				return forced || !d.isRecovering() && (d.Connected() || databaseLossRisk(d, e.lastStarted(), proofs) != "")
+				return forced || (!d.isRecovering() && (d.Connected() || databaseLossRisk(d, e.lastStarted(), proofs) != ""))
 			},
 		})
 		if err != nil {

@@ -43,7 +43,8 @@ func (e *Engine) newHandoverPlan() *supervisor.Plan[*handover] {
 // awaitSettled waits for databases that an interrupted call has just failed over to reconnect.
 func (e *Engine) awaitSettled(ctx context.Context, h *handover) (err error) {
 	settled := func(l snapshot) bool { return checkMovable(l) == nil || !isReconnecting(l) }
-	if h.snapshot, _, err = sqlserver.Until(ctx, e.poll, linkTimeout, settled); err != nil {
+	h.snapshot, _, err = sqlserver.Until(ctx, e.poll, linkTimeout, settled)
+	if err != nil {
 		return err
 	}
 	return e.checkSystemID(h.snapshot, h.peer)
@@ -63,7 +64,8 @@ func (e *Engine) exchangeRoles(ctx context.Context, h *handover) error {
 		return errSplit(l, errors.New("the roles have changed again"))
 	}
 	e.mu.Lock()
-	e.handed, e.held = l.run, ""
+	e.handed = l.run
+	e.held = ""
 	e.mu.Unlock()
 	h.result = engine.Handover{
 		Final: engine.Position{Timeline: l.timeline(), Offset: l.endLSNs().Number()}, MirrorHasEverything: true,
@@ -74,7 +76,7 @@ func (e *Engine) exchangeRoles(ctx context.Context, h *handover) error {
 // isReconnecting reports whether some databases are recovering, or are disconnected mirrors of a split unit.
 func isReconnecting(l snapshot) bool {
 	return len(l.namesWhere(database.isRecovering)) > 0 ||
-		l.isSplit() && len(l.namesWhere(func(d database) bool { return d.isMirror() && !d.Connected() })) > 0
+		(l.isSplit() && len(l.namesWhere(func(d database) bool { return d.isMirror() && !d.Connected() })) > 0)
 }
 
 // checkMovable rejects a handover that would fail halfway.
@@ -126,7 +128,8 @@ func (e *Engine) failOverPrincipals(ctx context.Context, l snapshot) error {
 
 // errSplit reports where each database is after a failed handover.
 func errSplit(l snapshot, cause error) error {
-	moved, left := l.namesWhere(database.isMirror), l.namesWhere(func(d database) bool { return !d.isMirror() })
+	moved := l.namesWhere(database.isMirror)
+	left := l.namesWhere(func(d database) bool { return !d.isMirror() })
 	if len(moved) == 0 {
 		return fmt.Errorf("%w; nothing has moved", cause)
 	}

@@ -136,7 +136,8 @@ func (e *Engine) LetGo(ctx context.Context) error {
 			return err
 		}
 		e.mu.Lock()
-		e.held, e.handed = "", ""
+		e.held = ""
+		e.handed = ""
 		e.mu.Unlock()
 		return e.memory.Forget()
 	})

@@ -39,7 +39,8 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	var v sqlserver.Verdict
 	if !e.unpaired.Load() {
 		v = e.checkHealth(ctx, l, s.Role)
-		s.Stalled, s.ServeIn = v.Stalled, v.ServeIn
+		s.Stalled = v.Stalled
+		s.ServeIn = v.ServeIn
 		s.Warnings = slices.Concat(s.Warnings, v.Problems, starters, e.LoginWarnings("", s.Role == engine.RolePrimary),
 			e.checkReadiness(ctx, l, s))
 	}
@@ -114,7 +115,10 @@ func (e *Engine) refusedState(ctx context.Context, refusal string, starters []en
 	if !p.Running {
 		return s, nil
 	}
-	s.Running, s.Run, s.Refused, s.NotPromotable = true, p.Run, refusal, refusal
+	s.Running = true
+	s.Run = p.Run
+	s.Refused = refusal
+	s.NotPromotable = refusal
 	m := e.memory.Read()
 	e.mu.Lock()
 	joining := e.joining
@@ -123,7 +127,8 @@ func (e *Engine) refusedState(ctx context.Context, refusal string, starters []en
 	case m.Principal && !joining:
 		s.Role = engine.RolePrimary
 	case m.System != "":
-		s.Role, s.Writable = engine.RoleMirror, true
+		s.Role = engine.RoleMirror
+		s.Writable = true
 	}
 	s.Warnings = append(s.Warnings, sqlserver.RefusedWarning(refusal, s.Role == engine.RolePrimary))
 	return s, nil

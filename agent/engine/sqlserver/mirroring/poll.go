@@ -103,7 +103,9 @@ func (e *Engine) recordSnapshot(l snapshot) (joined map[string]time.Time) {
 		return joined
 	}
 	m := e.memory.Read()
-	proofs, principal, system := proofsAfter(l, m.Proofs), len(l.namesWhere(database.isPrincipal)) > 0, systemID(l.unit)
+	proofs := proofsAfter(l, m.Proofs)
+	principal := len(l.namesWhere(database.isPrincipal)) > 0
+	system := systemID(l.unit)
 	if system == "" {
 		system = m.System
 	}
@@ -113,7 +115,10 @@ func (e *Engine) recordSnapshot(l snapshot) (joined map[string]time.Time) {
 		return joined
 	}
 	e.memory.Set(func(m *stored) {
-		m.Proofs, m.Principal, m.System, m.Unit = proofs, principal, system, members
+		m.Proofs = proofs
+		m.Principal = principal
+		m.System = system
+		m.Unit = members
 		m.Ended.forgetJoined(l)
 	})
 	e.memory.SaveBeside(e.Instance, "an agent restart would lose the latest synchronization state")

@@ -61,7 +61,8 @@ func (e *Engine) connect(ctx context.Context, p *promotion) (err error) {
 	if err := e.memory.Save(); err != nil {
 		return err
 	}
-	if p.snapshot, err = sqlserver.Running(ctx, e.Instance, e.poll); err != nil {
+	p.snapshot, err = sqlserver.Running(ctx, e.Instance, e.poll)
+	if err != nil {
 		return err
 	}
 	return e.checkSystemID(p.snapshot, p.peer)
@@ -71,7 +72,8 @@ func (e *Engine) connect(ctx context.Context, p *promotion) (err error) {
 func (e *Engine) awaitDatabases(ctx context.Context, p *promotion) (err error) {
 	recovered := func(l snapshot) bool { return len(l.namesWhere(database.isRecovering)) == 0 }
 	if !recovered(p.snapshot) {
-		if p.snapshot, _, err = sqlserver.Until(ctx, e.poll, e.Config.Target.Recovery, recovered); err != nil {
+		p.snapshot, _, err = sqlserver.Until(ctx, e.poll, e.Config.Target.Recovery, recovered)
+		if err != nil {
 			return err
 		}
 	}
@@ -205,7 +207,10 @@ func (e *Engine) recordOpened(ctx context.Context, _ *promotion) error {
 	e.handed = ""
 	e.mu.Unlock()
 	return e.memory.Change(func(m *stored) {
-		m.Managed, m.Run, m.Ended, m.Opened = true, l.run, nil, map[string]opening{}
+		m.Managed = true
+		m.Run = l.run
+		m.Ended = nil
+		m.Opened = map[string]opening{}
 		for _, d := range l.unit {
 			m.Opened[d.GUID] = opening{d.Database, d.RoleSequence}
 		}

@@ -27,7 +27,8 @@ func (e *Engine) SetPaired(paired bool) {
 // checkReadiness returns the latest result of the dry runs that the instance's role may need, and starts the next
 // round.
 func (e *Engine) checkReadiness(ctx context.Context, l snapshot, s engine.State) []engine.Warning {
-	primary, synchronized := s.Role == engine.RolePrimary, l.all(database.isSynchronous)
+	primary := s.Role == engine.RolePrimary
+	synchronized := l.all(database.isSynchronous)
 	// A cached result is invalid once the instance has made progress toward readiness.
 	subject := fmt.Sprint(l.run, primary, synchronized, s.Following, e.knownPeer().Address)
 	return e.readiness.Warnings(ctx, e.Instance, subject, func(ctx context.Context) []engine.Warning {

@@ -88,7 +88,8 @@ func findDatabase(name string, rows []sqlserver.MirroringRow, all []sqlserver.Da
 	d := database{MirroringRow: sqlserver.MirroringRow{Database: name}}
 	for _, row := range all {
 		if strings.EqualFold(row.Name, name) {
-			d.Database, d.DatabaseState = row.Name, row.State
+			d.Database = row.Name
+			d.DatabaseState = row.State
 		}
 	}
 	return d

@@ -33,11 +33,13 @@ type stored struct {
 
 // Clone returns a deep copy.
 func (s stored) Clone() stored {
-	s.Opened, s.Proofs = maps.Clone(s.Opened), maps.Clone(s.Proofs)
+	s.Opened = maps.Clone(s.Opened)
+	s.Proofs = maps.Clone(s.Proofs)
 	s.Unit = slices.Clone(s.Unit)
 	if s.Ended != nil {
 		e := *s.Ended
-		e.Sequences, e.Ends = maps.Clone(e.Sequences), maps.Clone(e.Ends)
+		e.Sequences = maps.Clone(e.Sequences)
+		e.Ends = maps.Clone(e.Ends)
 		s.Ended = &e
 	}
 	return s

@@ -15,7 +15,7 @@ const fenceCheckTimeout = 60 * time.Millisecond
 // running: it accepts no writes, even after a restart, and the partner needs its mirror.
 func (e *Engine) Stop(ctx context.Context) error {
 	return e.Perform(ctx, "stop", func(ctx context.Context) error {
-		if l, err := e.poll(ctx); err == nil && l.all(isConnectedMirror) || e.handedOver(ctx, pollTimeout) {
+		if l, err := e.poll(ctx); (err == nil && l.all(isConnectedMirror)) || e.handedOver(ctx, pollTimeout) {
 			return e.WaitIdle(ctx)
 		}
 		return e.stopProcess(ctx)

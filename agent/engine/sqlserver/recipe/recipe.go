@@ -102,10 +102,12 @@ func Join(h Host, group string) []Step {
 // CreateSessions returns every step from stock instances to mirrored databases. A new session has SAFETY FULL, no
 // witness and a PARTNER TIMEOUT of 10 s.
 func (l Layout) CreateSessions(databases []Database) []Step {
-	principal, mirror := l.Hosts[0], l.Hosts[1]
+	principal := l.Hosts[0]
+	mirror := l.Hosts[1]
 	var backups, restores, partners []Step
 	for _, d := range databases {
-		full, log := backupFile(d.Name, "bak"), backupFile(d.Name, "trn")
+		full := backupFile(d.Name, "bak")
+		log := backupFile(d.Name, "trn")
 		// The mirror needs a full backup that no other log backup follows. Neither may disturb the user's own backups.
 		first := PrepareDatabase(principal.Server, d)
 		if len(first) == 0 {
@@ -177,7 +179,8 @@ func (l Layout) CreateEndpoints() []Step {
 			Password+" with a new one, in quotes."),
 		Note("Skip CREATE MASTER KEY where master has a key. Keep the whole value that each SELECT returns (sqlcmd -y 0)."))
 	for _, h := range l.Hosts {
-		role, certificate := tsql.RoleAll, PeerLogin(h.Server)
+		role := tsql.RoleAll
+		certificate := PeerLogin(h.Server)
 		if h.ConfigurationOnly {
 			role = tsql.RoleWitness
 		}

@@ -79,9 +79,11 @@ func Script(steps []Step) string {
 			heading = ""
 			continue
 		}
-		next, line := "On "+s.On+":", wrapStatement(s.SQL)+";\n"
+		next := "On " + s.On + ":"
+		line := wrapStatement(s.SQL) + ";\n"
 		if s.Command != "" {
-			next, line = "On "+s.On+", "+s.shell()+":", commentOut("  "+s.Command)
+			next = "On " + s.On + ", " + s.shell() + ":"
+			line = commentOut("  " + s.Command)
 		}
 		if next != heading {
 			heading = next
@@ -117,15 +119,18 @@ func wrapStatement(sql string) string {
 		case c == '\'':
 			closing = '\''
 		case c == ' ' && i > 0 && (sql[i-1] == ',' || strings.HasPrefix(sql[i:], " FOR DATABASE")):
-			pieces, start = append(pieces, sql[start:i]), i+1
+			pieces = append(pieces, sql[start:i])
+			start = i + 1
 		}
 	}
 	pieces = append(pieces, sql[start:])
-	text, column := pieces[0], len(pieces[0])
+	text := pieces[0]
+	column := len(pieces[0])
 	for _, piece := range pieces[1:] {
 		separator := " "
 		if column += 1 + len(piece); column > width {
-			separator, column = "\n  ", 2+len(piece)
+			separator = "\n  "
+			column = 2 + len(piece)
 		}
 		text += separator + piece
 	}

@@ -114,7 +114,11 @@ func (m *tracker) recordResult(one step, err error, now time.Time) {
 	}
 	s.Intent = nil
 	if err == nil {
-		s.failures, s.retryAt, s.Witness, s.gone, s.goneAt = 0, time.Time{}, one.want, time.Time{}, time.Time{}
+		s.failures = 0
+		s.retryAt = time.Time{}
+		s.Witness = one.want
+		s.gone = time.Time{}
+		s.goneAt = time.Time{}
 		if one.gone != "" {
 			// Its port may answer although the sessions cannot use it.
 			m.excludeUntil(one.gone, now.Add(m.cfg.ReturnAfter))

@@ -93,7 +93,9 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	seen := seenOf(slices.Concat(unit, hidden), all, started)
 	verdict := e.health.Note(ctx, seen)
 	state := stateOf(unit, hidden)
-	state.Run, state.Stalled, state.ServeIn = started, verdict.Stalled, verdict.ServeIn
+	state.Run = started
+	state.Stalled = verdict.Stalled
+	state.ServeIn = verdict.ServeIn
 	e.setPositionsLocked(&state, unit)
 	for _, r := range unit {
 		state.Databases = append(state.Databases, e.cfg.DatabaseState(r, verdict.LagOf(r.Database)))
@@ -124,7 +126,10 @@ func (e *Engine) refusedState(refusal string) engine.State {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	state := e.last
-	state.Running, state.Watched, state.Refused, state.NotPromotable = true, true, refusal, refusal
+	state.Running = true
+	state.Watched = true
+	state.Refused = refusal
+	state.NotPromotable = refusal
 	state.Warnings = []engine.Warning{sqlserver.RefusedWarning(refusal, state.Role == engine.RolePrimary)}
 	return state
 }
@@ -186,10 +191,12 @@ func stateOf(unit, hidden []sqlserver.MirroringRow) engine.State {
 		}
 	}
 	if principals == 0 {
-		state.Role, state.Following = engine.RoleMirror, connected
+		state.Role = engine.RoleMirror
+		state.Following = connected
 		return state
 	}
-	state.Role, state.Commits = engine.RolePrimary, engine.CommitsAlone
+	state.Role = engine.RolePrimary
+	state.Commits = engine.CommitsAlone
 	if held {
 		state.Commits = engine.CommitsHeld
 	}
@@ -199,10 +206,12 @@ func stateOf(unit, hidden []sqlserver.MirroringRow) engine.State {
 
 // setPositionsLocked fills in the positions of this host and the mirror.
 func (e *Engine) setPositionsLocked(state *engine.State, unit []sqlserver.MirroringRow) {
-	ends, both := sqlserver.Vector{}, sqlserver.Vector{}
+	ends := sqlserver.Vector{}
+	both := sqlserver.Vector{}
 	var timeline uint64
 	for _, r := range unit {
-		ends[r.Database], both[r.Database] = r.EndOfLog, r.FailoverLSN
+		ends[r.Database] = r.EndOfLog
+		both[r.Database] = r.FailoverLSN
 		timeline += uint64(r.RoleSequence)
 	}
 	if len(unit) == 0 {
@@ -283,7 +292,8 @@ func (e *Engine) Fence(context.Context) error { return nil }
 func (e *Engine) LetGo(context.Context) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.tracker, e.saved = newTracker(e.cfg.Rescue), ""
+	e.tracker = newTracker(e.cfg.Rescue)
+	e.saved = ""
 	return sqlserver.ForgetState(e.cfg.StateFile)
 }
 

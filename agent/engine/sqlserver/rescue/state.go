@@ -183,17 +183,20 @@ func (m *tracker) unmanagedReason(s *Session, r sqlserver.MirroringRow) string {
 // attributeChange finds out who changed a witness that is not the expected one.
 func (m *tracker) attributeChange(s *Session, r sqlserver.MirroringRow) []note {
 	if sqlserver.SamePartnerAddress(r.Witness, s.Witness) {
-		s.mismatches, s.Intent = 0, nil
+		s.mismatches = 0
+		s.Intent = nil
 		return nil
 	}
 	// A single poll may catch a change in progress.
-	if s.mismatches++; s.mismatches < 2 {
+	s.mismatches++
+	if s.mismatches < 2 {
 		return nil
 	}
 	s.mismatches = 0
 	ours := s.Intent != nil && sqlserver.SamePartnerAddress(*s.Intent, r.Witness)
 	was := s.Witness
-	s.Witness, s.Intent = r.Witness, nil
+	s.Witness = r.Witness
+	s.Intent = nil
 	if s.Home == "" {
 		s.Home = r.Witness
 	}
@@ -226,7 +229,8 @@ func (s *Session) trackDisconnect(r sqlserver.MirroringRow, now time.Time) {
 		return // Keep the times, which removedByPartner needs.
 	}
 	if r.WitnessState != sqlserver.WitnessDisconnected {
-		s.gone, s.goneAt = time.Time{}, time.Time{}
+		s.gone = time.Time{}
+		s.goneAt = time.Time{}
 		return
 	}
 	if s.gone.IsZero() || now.Sub(s.goneAt) > maxPollInterval {

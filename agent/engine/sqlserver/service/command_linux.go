@@ -43,7 +43,8 @@ func (c *command) start(context.Context) error {
 			return fmt.Errorf("open its output: %w", err)
 		}
 		defer out.Close()
-		cmd.Stdout, cmd.Stderr = out, out
+		cmd.Stdout = out
+		cmd.Stderr = out
 	}
 	cmd.Dir = "/"
 	// The database must not inherit systemd's variables for the agent.

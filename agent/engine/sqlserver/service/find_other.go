@@ -39,7 +39,8 @@ func findBelow(root string) ([]Installed, error) {
 // findRunning returns the unit and the environment of a server that systemd has started. A container's server has
 // another parent, and one that the agent has started is in the agent's unit.
 func findRunning(root string) (unit, environment string) {
-	childOfInit, service := regexp.MustCompile(`^\d+ \(sqlservr\) . 1 `), regexp.MustCompile(`(?m)/([^/\n]+\.service)$`)
+	childOfInit := regexp.MustCompile(`^\d+ \(sqlservr\) . 1 `)
+	service := regexp.MustCompile(`(?m)/([^/\n]+\.service)$`)
 	dirs, _ := filepath.Glob(filepath.Join(root, "proc", "[0-9]*"))
 	for _, dir := range dirs {
 		read := func(name string) string {

@@ -60,7 +60,8 @@ func (i *Installed) readTCP(hive registry.Key) error {
 	if err := errors.Join(enabledErr, allErr, err); err != nil {
 		return err
 	}
-	i.TCPDisabled, i.AllAddresses = !enabled, all
+	i.TCPDisabled = !enabled
+	i.AllAddresses = all
 	for _, subkey := range subkeys {
 		a, err := readAddress(key, subkey)
 		switch {
@@ -86,7 +87,8 @@ func readAddress(parent registry.Key, subkey string) (Address, error) {
 	if err != nil || strings.EqualFold(subkey, "IPAll") {
 		return a, err
 	}
-	if a.IP, _, err = key.GetStringValue("IpAddress"); err != nil {
+	a.IP, _, err = key.GetStringValue("IpAddress")
+	if err != nil {
 		return a, err
 	}
 	a.Enabled, err = readFlag(key, "Enabled")

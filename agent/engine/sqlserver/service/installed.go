@@ -61,7 +61,8 @@ func (i Installed) Listen() (host string, port int) {
 		case !a.isLoopback():
 			return a.IP, a.Port
 		case host == "" || a.IP == "127.0.0.1":
-			host, port = a.IP, a.Port
+			host = a.IP
+			port = a.Port
 		}
 	}
 	return host, port
@@ -161,7 +162,8 @@ func parseConf(text string) Installed {
 		}
 	}
 	if parsed, err := netip.ParseAddr(ip); err == nil && !parsed.IsUnspecified() {
-		i.AllAddresses, i.Addresses = false, []Address{{IP: ip, Enabled: true, Port: i.Port}}
+		i.AllAddresses = false
+		i.Addresses = []Address{{IP: ip, Enabled: true, Port: i.Port}}
 	}
 	return i
 }

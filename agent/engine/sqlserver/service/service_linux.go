@@ -163,7 +163,8 @@ func (l *linux) adoptProcesses(found processes) (Process, error) {
 	if main.Asked.Swap(true) && !crashed {
 		watched.Asked.Store(true)
 	}
-	l.current.id, l.current.engine = id, watched
+	l.current.id = id
+	l.current.engine = watched
 	return Process{PID: watched.PID, Run: id, Running: true}, nil
 }
 

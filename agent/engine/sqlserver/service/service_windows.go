@@ -91,7 +91,8 @@ func serviceStatus(name string) (st svc.Status, err error) {
 		return err
 	})
 	if err == nil && st.ProcessId != 0 && hasExited(st.ProcessId) {
-		st.State, st.ProcessId = svc.Stopped, 0
+		st.State = svc.Stopped
+		st.ProcessId = 0
 	}
 	return st, err
 }

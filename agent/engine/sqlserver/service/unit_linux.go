@@ -85,7 +85,8 @@ func (u *unit) findProcesses(ctx context.Context) (processes, error) {
 // mainProcess returns the unit's main process, with PID 0 if there is none, and its control group.
 func (u *unit) mainProcess(ctx context.Context) (process.Process, string, error) {
 	u.mu.Lock()
-	main, cgroup := u.main, u.cgroup
+	main := u.main
+	cgroup := u.cgroup
 	u.mu.Unlock()
 	if now := liveProcesses([]int{main.PID}); len(now) == 1 && now[0].Started == main.Started {
 		return main, cgroup, nil
@@ -100,7 +101,8 @@ func (u *unit) mainProcess(ctx context.Context) (process.Process, string, error)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.main, u.cgroup = firstRoot(liveProcesses([]int{pid})), values["ControlGroup"]
+	u.main = firstRoot(liveProcesses([]int{pid}))
+	u.cgroup = values["ControlGroup"]
 	return u.main, u.cgroup, nil
 }
 

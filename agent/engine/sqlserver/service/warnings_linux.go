@@ -70,7 +70,7 @@ func isEnabled(unit map[string]string) bool {
 }
 
 func activeOrEnabled(unit map[string]string) bool {
-	return isEnabled(unit) || unit["ActiveState"] != "inactive" && unit["ActiveState"] != "failed"
+	return isEnabled(unit) || (unit["ActiveState"] != "inactive" && unit["ActiveState"] != "failed")
 }
 
 // unitWarnings lists the ways in which systemd would start a unit by itself.
@@ -89,7 +89,7 @@ func unitWarnings(name string, read unitReader) ([]engine.Warning, error) {
 	for _, d := range startDependencies() {
 		for other := range strings.FieldsSeq(unit[d.property]) {
 			// Enabling a unit makes a target want it, which has its own warning.
-			if seen[other] || isEnabled(unit) && strings.HasSuffix(other, ".target") {
+			if seen[other] || (isEnabled(unit) && strings.HasSuffix(other, ".target")) {
 				continue
 			}
 			seen[other] = true
@@ -224,7 +224,7 @@ func pacemakerResources(config []byte, unit string) ([]string, error) {
 			return nil, err
 		}
 		element, ok := token.(xml.StartElement)
-		if !ok || element.Name.Local != "primitive" && element.Name.Local != "template" {
+		if !ok || (element.Name.Local != "primitive" && element.Name.Local != "template") {
 			continue
 		}
 		attributes := map[string]string{}

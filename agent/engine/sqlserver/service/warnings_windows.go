@@ -61,7 +61,8 @@ func (s *windowsService) checkStarts(context.Context) ([]engine.Warning, error) 
 	for _, name := range names {
 		dependent, disabled, err := readStartSettings(name)
 		if !disabled {
-			instance.dependents, errs = append(instance.dependents, dependent), append(errs, err)
+			instance.dependents = append(instance.dependents, dependent)
+			errs = append(errs, err)
 		}
 	}
 	instance.restartKey, err = agentRestartKey(s.name)
@@ -126,7 +127,7 @@ func agentRestartKey(service string) (string, error) {
 		return "", err
 	}
 	start, err := readNumber(servicesKey+`\`+agent, "Start")
-	if err != nil || start == mgr.StartDisabled && status.State == svc.Stopped {
+	if err != nil || (start == mgr.StartDisabled && status.State == svc.Stopped) {
 		return "", err
 	}
 	key, err := instanceKey(service)

@@ -83,8 +83,10 @@ func (s survey) chooseMembers(c *sqlserver.Config, mode sqlserver.Mode, o Option
 			"verify the certificate that SQL Server generates. Install one there and pass --replica-certificate FILE, " +
 			"or pass --trust-server-certificate to encrypt without verifying")
 	}
-	if c.Groups = groups; len(groups) == 1 {
-		c.Group, c.Groups = groups[0], nil
+	c.Groups = groups
+	if len(groups) == 1 {
+		c.Group = groups[0]
+		c.Groups = nil
 	}
 	switch _, exists := s.Group(groups[0]); {
 	case o.WriteLease != nil && *o.WriteLease > 0 && s.Major() < tsql.Version2019:
@@ -144,7 +146,7 @@ func (s survey) missingObjects(c sqlserver.Config, mode sqlserver.Mode) []string
 	return slices.DeleteFunc(s.unreplicatedDatabases(c.Databases), func(name string) bool {
 		// Only sysadmin sees the session of a mirror.
 		d, _ := s.Database(name)
-		return !c.InUnit(name) || !s.Sysadmin && d.State == sqlserver.DatabaseRestoring
+		return !c.InUnit(name) || (!s.Sysadmin && d.State == sqlserver.DatabaseRestoring)
 	})
 }
 

@@ -53,7 +53,8 @@ func (p *Plan) tryAgent(ctx context.Context) (a agentLogin) {
 	if p.Config.User == "" {
 		return a // The agent's Windows account is not the one that runs this command.
 	}
-	if _, a.err = p.storedPassword(); a.err != nil {
+	_, a.err = p.storedPassword()
+	if a.err != nil {
 		return a
 	}
 	a.hasPassword = true
@@ -61,7 +62,8 @@ func (p *Plan) tryAgent(ctx context.Context) (a agentLogin) {
 	defer cancel()
 	client := sqlserver.NewClient(p.Config, p.Config.ConnectAddress())
 	defer client.Close()
-	if a.Server, a.err = doctor.Inspect(ctx, client); a.err != nil {
+	a.Server, a.err = doctor.Inspect(ctx, client)
+	if a.err != nil {
 		return a
 	}
 	for _, database := range p.Config.Probe {

@@ -119,7 +119,8 @@ func (o Options) byAddress(host, portText string) (service.Installed, error) {
 		i.Service = cmp.Or(o.Service, service.DefaultName)
 	}
 	if host != "" && host != "localhost" && host != "127.0.0.1" {
-		i.AllAddresses, i.Addresses = false, []service.Address{{IP: host, Enabled: true, Port: i.Port}}
+		i.AllAddresses = false
+		i.Addresses = []service.Address{{IP: host, Enabled: true, Port: i.Port}}
 	}
 	return i, nil
 }
@@ -130,11 +131,13 @@ func (o Options) baseConfig(i service.Installed) (sqlserver.Config, error) {
 	host, port := i.Listen()
 	c.Listen = net.JoinHostPort(host, strconv.Itoa(port))
 	c.Advertise = net.JoinHostPort(o.Address, strconv.Itoa(port))
-	c.Probe, c.Rescue.Spares = o.Probe, o.Spares
+	c.Probe = o.Probe
+	c.Rescue.Spares = o.Spares
 	c.ConfigurationReplicaTLS.TrustServerCertificate = o.TrustServerCertificate
 	c.ConfigurationReplicaTLS.Certificate = o.ReplicaCertificate
 	if o.LoginOnly { // which may be for that instance, on another host
-		c.Certificate, c.TrustServerCertificate = o.ReplicaCertificate, o.TrustServerCertificate
+		c.Certificate = o.ReplicaCertificate
+		c.TrustServerCertificate = o.TrustServerCertificate
 	}
 	if o.ConfigurationReplica != "" {
 		c.ConfigurationReplica = WithPort(o.ConfigurationReplica, strconv.Itoa(service.DefaultPort))
@@ -148,7 +151,8 @@ func (o Options) baseConfig(i service.Installed) (sqlserver.Config, error) {
 		return c, nil
 	}
 	path, err := filepath.Abs(cmp.Or(o.PasswordFile, filepath.Join(o.ConfigDir, passwordFileName)))
-	c.User, c.PasswordFile = cmp.Or(o.Login, DefaultLogin), path
+	c.User = cmp.Or(o.Login, DefaultLogin)
+	c.PasswordFile = path
 	return c, err
 }
 

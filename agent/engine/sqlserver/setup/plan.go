@@ -51,7 +51,8 @@ func NewPlan(ctx context.Context, o Options, existing *sqlserver.Config) (*Plan,
 		if err != nil {
 			return nil, err
 		}
-		if p.Config, err = o.baseConfig(i); err != nil {
+		p.Config, err = o.baseConfig(i)
+		if err != nil {
 			return nil, err
 		}
 		loopbackOnly = i.Name != "" && i.LoopbackOnly()
@@ -88,7 +89,8 @@ func (p *Plan) decide(s survey, agent agentLogin, fresh, loopbackOnly bool) (err
 	secondary := func(g doctor.Group) bool { return g.Role == sqlserver.GroupRoleSecondary }
 	p.Secondary = slices.ContainsFunc(s.Groups, secondary) ||
 		slices.ContainsFunc(s.Sessions, func(m sqlserver.MirroringRow) bool { return m.Role == sqlserver.RoleMirror })
-	if p.Mode, err = s.chooseMode(o); err != nil {
+	p.Mode, err = s.chooseMode(o)
+	if err != nil {
 		return err
 	}
 	if !o.LoginOnly {
@@ -101,8 +103,10 @@ func (p *Plan) decide(s survey, agent agentLogin, fresh, loopbackOnly bool) (err
 			}
 			p.chooseGate(loopbackOnly)
 		}
-		if p.Missing = s.missingObjects(p.Config, p.Mode); len(p.Missing) > 0 && !o.Second {
-			if p.Recipe, err = s.buildRecipe(p.Config, p.Mode, o); err != nil {
+		p.Missing = s.missingObjects(p.Config, p.Mode)
+		if len(p.Missing) > 0 && !o.Second {
+			p.Recipe, err = s.buildRecipe(p.Config, p.Mode, o)
+			if err != nil {
 				return err
 			}
 		}
@@ -114,7 +118,7 @@ func (p *Plan) decide(s survey, agent agentLogin, fresh, loopbackOnly bool) (err
 // chooseGate puts the agent's gate in front of an instance that needs it as its fence, or that accepts no remote
 // clients.
 func (p *Plan) chooseGate(loopbackOnly bool) {
-	if p.Mode == sqlserver.ModeRescue || !loopbackOnly && (!p.options.Windows || p.Mode != sqlserver.ModeMirroring) {
+	if p.Mode == sqlserver.ModeRescue || (!loopbackOnly && (!p.options.Windows || p.Mode != sqlserver.ModeMirroring)) {
 		return
 	}
 	p.Gate = p.Config.Advertise
@@ -129,10 +133,12 @@ func readSurvey(ctx context.Context, login sqlserver.Config) (s survey, err erro
 	defer cancel()
 	client := sqlserver.NewClient(login, login.ConnectAddress())
 	defer client.Close()
-	if s.Server, err = doctor.Inspect(ctx, client); err != nil {
+	s.Server, err = doctor.Inspect(ctx, client)
+	if err != nil {
 		return s, err
 	}
-	if s.State, err = doctor.ReadState(ctx, client, s.Server); err != nil {
+	s.State, err = doctor.ReadState(ctx, client, s.Server)
+	if err != nil {
 		return s, err
 	}
 	for _, g := range s.Groups {
@@ -140,7 +146,7 @@ func readSurvey(ctx context.Context, login sqlserver.Config) (s survey, err erro
 		if err != nil {
 			return s, err
 		}
-		s.leased = s.leased || lease.Known && !lease.Unlimited
+		s.leased = s.leased || (lease.Known && !lease.Unlimited)
 	}
 	return s, nil
 }
@@ -149,7 +155,9 @@ func readSurvey(ctx context.Context, login sqlserver.Config) (s survey, err erro
 func (p *Plan) surveyAsAdmin(ctx context.Context) (survey, error) {
 	o := p.options
 	p.admin = p.Config
-	p.admin.User, p.admin.PasswordFile, p.admin.PasswordEnv = cmp.Or(o.AdminUser, "sa"), o.AdminPasswordFile, ""
+	p.admin.User = cmp.Or(o.AdminUser, "sa")
+	p.admin.PasswordFile = o.AdminPasswordFile
+	p.admin.PasswordEnv = ""
 	switch {
 	case o.AdminPasswordFile != "":
 	case os.Getenv(AdminPasswordEnv) != "":
@@ -161,7 +169,8 @@ func (p *Plan) surveyAsAdmin(ctx context.Context) (survey, error) {
 			"--admin-password-file or in %s, or run this on a terminal", p.admin.User, AdminPasswordEnv)
 	default:
 		var err error
-		if p.adminPassword, err = o.AskPassword(p.admin.User); err != nil {
+		p.adminPassword, err = o.AskPassword(p.admin.User)
+		if err != nil {
 			return survey{}, fmt.Errorf("read the password of %s: %w", p.admin.User, err)
 		}
 		p.admin.PasswordEnv = AdminPasswordEnv

@@ -139,7 +139,7 @@ func sameAnswer(a, b Entry) bool {
 	return slices.EqualFunc(a.Results, b.Results, func(x, y Result) bool {
 		return slices.Equal(x.Columns, y.Columns) && slices.EqualFunc(x.Rows, y.Rows, func(p, q []*string) bool {
 			for n, column := range x.Columns {
-				if (p[n] == nil) != (q[n] == nil) || p[n] != nil && *p[n] != *q[n] && !column.IsMeasurement() {
+				if (p[n] == nil) != (q[n] == nil) || (p[n] != nil && *p[n] != *q[n] && !column.IsMeasurement()) {
 					return false
 				}
 			}

@@ -39,9 +39,11 @@ func Moves(database string, files Rows, dataPath, logPath string) []Move {
 	}, database)
 	moves := make([]Move, len(files))
 	for i, file := range files {
-		directory, extension := dataPath, "mdf"
+		directory := dataPath
+		extension := "mdf"
 		if file["type_desc"] == "LOG" {
-			directory, extension = logPath, "ldf"
+			directory = logPath
+			extension = "ldf"
 		}
 		moves[i] = Move{fmt.Sprint(file["name"]), JoinPath(directory, fmt.Sprintf("%s_%d.%s", base, i+1, extension))}
 	}

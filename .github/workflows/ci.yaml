@@ -23,10 +23,10 @@ jobs:
           - {tier: searches, os: ubuntu-24.04}
           - {tier: race, os: ubuntu-24.04}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
       - run: make ${{ matrix.tier }}
@@ -44,14 +44,14 @@ jobs:
       matrix:
         tier: [static, e2e]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
       - run: make tools
       - run: make ${{ matrix.tier }} SEED=1 SLACK=5
       - if: failure() && matrix.tier == 'e2e'
-        uses: actions/upload-artifact@v5
+        uses: actions/upload-artifact@v7
         with:
           name: e2e
           path: bin/

@@ -17,10 +17,10 @@ jobs:
     outputs:
       jobs: ${{ steps.list.outputs.jobs }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
       - id: list
@@ -42,13 +42,13 @@ jobs:
     env:
       JOB: ${{ matrix.job }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # compat builds the releases
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
       - if: matrix.job == 'versions' || matrix.job == 'upgrades' # PostgreSQL 16 comes from conda-forge
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
       - if: matrix.job == 'apps'
         uses: actions/setup-node@v6
         with:
@@ -58,7 +58,7 @@ jobs:
       - if: always()
         run: sed 's/^/    /' bin/nightly-*/table.txt >>"$GITHUB_STEP_SUMMARY"
       - if: always()
-        uses: actions/upload-artifact@v5
+        uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.job }}
           path: bin/nightly-*/

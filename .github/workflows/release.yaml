@@ -17,11 +17,11 @@ jobs:
     env:
       CGO_ENABLED: 0
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # make release compares the tag with internal/version/VERSION
           persist-credentials: false
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
           check-latest: true # for the fixes in the standard library
@@ -45,7 +45,7 @@ jobs:
           images=${archive%.tar.gz}_images.tar.gz
           docker save localhost/witnessd{,-postgres,-mariadb} | gzip >"bin/release/$images"
           cd bin/release && sha256sum "$images" >>SHA256SUMS
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: bin/release/
@@ -60,7 +60,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: release
       - run: sha256sum --check SHA256SUMS

@@ -36,10 +36,10 @@ jobs:
       matrix:
         version: ["2019", "2022", "2025"]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version-file: go.mod
       - name: Run the checks and replay the transcript
@@ -50,7 +50,7 @@ jobs:
         run: deploy/sqlserver/conformance.sh "$VERSION"
       - name: Upload the transcript and the logs
         if: always()
-        uses: actions/upload-artifact@v5
+        uses: actions/upload-artifact@v7
         with:
           name: sqlserver-${{ matrix.version }}
           path: bin/sqlserver-${{ matrix.version }}/

@@ -219,7 +219,7 @@ func (t Table) writeRow(b *strings.Builder, s Screen, widths []int, row []Cell) 
 		height = max(height, len(fields[i]))
 	}
 	for n := range height {
-		line := ""
+		var line strings.Builder
 		pending := 0
 		for i, lines := range fields {
 			text := ""
@@ -232,14 +232,14 @@ func (t Table) writeRow(b *strings.Builder, s Screen, widths []int, row []Cell) 
 				pending += widths[i] + gap
 				continue
 			case t.Columns[i].Right:
-				line += strings.Repeat(" ", pending) + space + s.Paint(text, row[i].Style)
+				line.WriteString(strings.Repeat(" ", pending) + space + s.Paint(text, row[i].Style))
 				pending = gap
 			default:
-				line += strings.Repeat(" ", pending) + s.Paint(text, row[i].Style)
+				line.WriteString(strings.Repeat(" ", pending) + s.Paint(text, row[i].Style))
 				pending = len(space) + gap
 			}
 		}
-		b.WriteString(line + "\n")
+		b.WriteString(line.String() + "\n")
 	}
 }
 

@@ -6,8 +6,8 @@ go 1.27.0
 replace github.com/witnessd/witnessd => ../../..
 
 require (
-	github.com/chromedp/cdproto v0.162.8
-	github.com/chromedp/chromedp v0.25.0
+	github.com/chromedp/cdproto v0.162.11
+	github.com/chromedp/chromedp v0.25.3
 	github.com/witnessd/witnessd v0.0.0-00010101000000-000000000000
 	google.golang.org/grpc v1.86.0
 	google.golang.org/protobuf v1.36.12

@@ -124,7 +124,8 @@ func wrapStatement(sql string) string {
 		}
 	}
 	pieces = append(pieces, sql[start:])
-	text := pieces[0]
+	var text strings.Builder
+	text.WriteString(pieces[0])
 	column := len(pieces[0])
 	for _, piece := range pieces[1:] {
 		separator := " "
@@ -132,7 +133,7 @@ func wrapStatement(sql string) string {
 			separator = "\n  "
 			column = 2 + len(piece)
 		}
-		text += separator + piece
+		text.WriteString(separator + piece)
 	}
-	return text
+	return text.String()
 }

@@ -1,5 +1,6 @@
 // Package watchdog feeds the watchdogs that handle a hung agent: systemd, which kills and restarts it
-// (WatchdogSec), and a watchdog device, which reboots the host.
+// (WatchdogSec), and a watchdog device, which reboots the host. It also runs the watchdog process, which fences the
+// databases of a dead or frozen agent.
 //
 // Only [Watchdog.Turn], called by the agent's loop, feeds them. Other goroutines may keep running while leases go
 // unattended.

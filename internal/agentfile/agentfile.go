@@ -1,4 +1,5 @@
 // Package agentfile names the files that an agent keeps for itself. The names are a stored format, and never change.
+// It also defines what a running agent reports over its control socket.
 //
 // The manual's list of these files is generated from the comments. A group's comment ends with the path of its files.
 // A file's comment says what it holds and, after "If lost:", what an operator must expect without it.

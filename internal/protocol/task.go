@@ -1,7 +1,8 @@
-// Package protocol defines what the witness orders a host to do during a reclone or a major upgrade, and what the host
+package protocol
+
+// This file defines what the witness orders a host to do during a reclone or a major upgrade, and what the host
 // reports back. An order is repeated in every response for as long as it applies, so it survives the loss of a leader
 // or an agent. It names no path and no command.
-package protocol
 
 // TaskKind is a host's part in one step. The values are those of TaskKind in the agents' API.
 type TaskKind int

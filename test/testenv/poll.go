@@ -1,4 +1,3 @@
-// Package testenv waits for a condition in real time. The condition is tried at least once.
 package testenv
 
 import (
@@ -9,6 +8,8 @@ import (
 
 	"github.com/witnessd/witnessd/internal/sys/clock"
 )
+
+// This file waits for a condition in real time. The condition is tried at least once.
 
 const defaultInterval = 100 * time.Millisecond
 

@@ -1,6 +1,6 @@
 // Package admission holds the rules that reach beyond one pair. Operators' requests, the steps of campaigns, drills,
-// failbacks, moves off a sick disk and their dry runs all pass [Admit] before the pair applies its own rules. The
-// package is pure.
+// failbacks, moves off a sick disk and their dry runs all pass [Admit] before the pair applies its own rules.
+// [Queue] orders the leader's work, and limits how much of it is in flight. The package is pure.
 //
 // It guarantees that:
 //

@@ -1,10 +1,3 @@
-// Package supervisor describes the three paths that must work when something has already gone wrong: promoting a
-// mirror, releasing commits when the mirror is lost, and handing over.
-//
-// A path is a [Plan], a list of steps. A [Required] step is needed to serve correct data, and cannot be declared
-// without a check that has no side effects. A [Monitor] runs the checks all the time, and their result is the pair's
-// readiness: there is no separate list of bad states that could fall behind the code. A [Deferred] step runs after
-// clients are served, is retried until it succeeds, and can only raise a warning.
 package supervisor
 
 import (
@@ -18,6 +11,14 @@ import (
 	"github.com/witnessd/witnessd/agent/warning"
 	"github.com/witnessd/witnessd/internal/sys/clock"
 )
+
+// This file describes the three paths that must work when something has already gone wrong: promoting a
+// mirror, releasing commits when the mirror is lost, and handing over.
+//
+// A path is a [Plan], a list of steps. A [Required] step is needed to serve correct data, and cannot be declared
+// without a check that has no side effects. A [Monitor] runs the checks all the time, and their result is the pair's
+// readiness: there is no separate list of bad states that could fall behind the code. A [Deferred] step runs after
+// clients are served, is retried until it succeeds, and can only raise a warning.
 
 // Path names an emergency path. It is the first part of its warnings' codes.
 type Path string

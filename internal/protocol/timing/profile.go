@@ -1,4 +1,5 @@
 // Package timing defines the timing profiles, and judges whether the delays that agents measure fit a pair's timing.
+// It also decides when a host reports to the witness.
 //
 // The package is pure. Measurements are only displayed: no lease and no failover depends on them.
 package timing

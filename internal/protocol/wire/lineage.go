@@ -1,10 +1,11 @@
-// Package wire converts histories and marks to and from their messages, for both agent and witness.
 package wire
 
 import (
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
+
+// This file converts histories and marks to and from their messages, for both agent and witness.
 
 // FromHistory encodes the newest branches of a history.
 func FromHistory(h *lineage.History) *witnessv1.DataHistory {

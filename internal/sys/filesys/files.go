@@ -1,5 +1,11 @@
 // Package filesys provides atomic file replacement, directory syncs, file locks and permission checks, on Unix
-// and Windows.
+// and Windows. It also inspects paths, free space and mount points.
+//
+// # Attributes
+//
+// The package carries owner, group, mode, ACLs, SELinux label and other extended attributes over to a file or
+// directory that replaces another. It does not carry timestamps, chattr flags, or anything that gives a program
+// privileges. It works on Linux only.
 package filesys
 
 import (

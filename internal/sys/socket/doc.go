@@ -1,2 +1,2 @@
-// Package socket lists and destroys TCP sockets through Linux's sock_diag(7).
+// Package socket opens the agent's own connections past the local fence, and lists and destroys TCP sockets.
 package socket

@@ -1,8 +1,3 @@
-// Package systemd distinguishes a host shutdown from an agent restart, sets the stop order of the agent's unit,
-// moves the databases out of its cgroup, and keeps files open across a restart.
-//
-// It runs systemctl and systemd-run instead of using D-Bus. They ship with systemd, and as root they work without
-// the bus, which a shutdown may already have stopped.
 package systemd
 
 import (
@@ -16,6 +11,12 @@ import (
 	"strconv"
 	"strings"
 )
+
+// This file distinguishes a host shutdown from an agent restart, sets the stop order of the agent's unit,
+// moves the databases out of its cgroup, and keeps files open across a restart.
+//
+// It runs systemctl and systemd-run instead of using D-Bus. They ship with systemd, and as root they work without
+// the bus, which a shutdown may already have stopped.
 
 // Manager is the service manager that has started the agent.
 type Manager struct {

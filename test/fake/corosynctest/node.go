@@ -1,4 +1,3 @@
-// Package corosynctest simulates corosync nodes for the witness's tests.
 package corosynctest
 
 import (
@@ -7,6 +6,8 @@ import (
 
 	"github.com/witnessd/witnessd/internal/corosync/vote"
 )
+
+// This file simulates corosync nodes for the witness's tests.
 
 // Node is a node of a two-node cluster, with the agent's real voter and a corosync that confirms every vote at once.
 // It is safe for concurrent use.

@@ -1,3 +1,0 @@
-package filesys
-
-// This file inspects paths, free space and mount points.

@@ -1,0 +1,2 @@
+// Package corosynctest simulates corosync's nodes for the witness's tests, and corosync-qdevice for the agent's.
+package corosynctest

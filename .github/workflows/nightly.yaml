@@ -50,7 +50,7 @@ jobs:
       - if: matrix.job == 'versions' || matrix.job == 'upgrades' # PostgreSQL 16 comes from conda-forge
         uses: mamba-org/setup-micromamba@v3
       - if: matrix.job == 'apps'
-        uses: actions/setup-node@v6
+        uses: actions/setup-node@v7
         with:
           node-version: "26"
       - run: make tools FOR="$JOB"

@@ -19,7 +19,7 @@
 //   - Hooks, PgBouncer, systemctl and the other files of state_dir have their own goroutines. Only a change of the
 //     pair's hosts, its removal and the discovery of a cloned machine write such a file on the loop.
 //
-// The work itself is in five packages below agent/internal, each with its own state and goroutines:
+// The work itself is in five packages below this one, each with its own state and goroutines:
 //
 //	fencing     who may write: kernel rules, barred hosts, withheld answers, the fence level
 //	routing     where clients go: gate, virtual IPs, PgBouncer, hooks, the stages of a handover

@@ -193,23 +193,3 @@ bench-scale:
 
 sqlserver-conformance:
 	deploy/sqlserver/conformance.sh $(SQLSERVER)
-
-# Older names.
-
-test-virtual: test searches race
-test-realtime: test searches race
-test-servers: ; @$(JOBS) -run engine
-faults: ; @$(JOBS) -run '$(or $(ROWS),short)'
-ansible: ; @$(JOBS) -run $@
-backups: ; @$(JOBS) -run $@
-browser: ; @$(JOBS) -run $@
-drivers: ; @$(JOBS) -run $@
-logical: ; @$(JOBS) -run $@
-patroni: ; @$(JOBS) -run $@
-power-cuts: ; @$(JOBS) -run $@
-repositories: ; @$(JOBS) -run $@
-sqlserver-systemd: ; @$(JOBS) -run $@
-sweep-sample: ; @$(JOBS) -run $@
-timeouts: ; @$(JOBS) -run $@
-upgrades: ; @$(JOBS) -run $@
-wine: ; @$(JOBS) -run $@

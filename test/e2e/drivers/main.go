@@ -1,6 +1,6 @@
 // Drivers checks the connection strings in docs/guides/clients.md with the real drivers. It connects clients to a
 // pair, pulls the primary's cable and leaves it out, and measures when each client can write again. Run it as root
-// from the module's root: make drivers.
+// from the module's root: make nightly RUN=drivers.
 //
 // With -partitions it instead cuts the primary off from mirror and witness, while the drivers cancel their commits
 // after 1 s, and checks that no acknowledged row is lost.

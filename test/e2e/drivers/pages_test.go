@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/test/lab"
 )
 
-// TestPagesAgree checks that a page that recommends a libpq string has the settings that make drivers has tested.
+// TestPagesAgree checks that a page that recommends a libpq string has the settings that this program has tested.
 func TestPagesAgree(t *testing.T) {
 	const clients = "../../../docs/guides/clients.md"
 	page, err := lab.ReadManual(clients)

@@ -4,7 +4,7 @@
 // It knows nothing about databases. On Linux an instance is a systemd unit or a command that the agent starts; on
 // Windows it is a service. [Open] fails on Linux before 5.3, which lacks pidfd_open(2).
 //
-// "make sqlserver-systemd" tests it under systemd, and "make wine" under Wine. Wine does not cover recovery actions,
+// The job sqlserver-systemd tests it under systemd, and the job wine under Wine. Wine does not cover recovery actions,
 // ACLs, other accounts, sleep, virus scanners or SQL Server's own service.
 package service
 

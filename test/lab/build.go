@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -96,22 +95,3 @@ func moduleRoot() (string, error) {
 	return filepath.Dir(strings.TrimSpace(string(out))), nil
 }
 
-// Install installs PostgreSQL or MariaDB if needed and logs its progress. Other engines' servers are built from
-// this module.
-//
-// Deprecated: run make tools. No test installs anything.
-func Install(ctx context.Context, engine string, log io.Writer) error {
-	if engine != "postgres" && engine != "mariadb" {
-		return nil
-	}
-	root, err := moduleRoot()
-	if err != nil {
-		return err
-	}
-	cmd := exec.CommandContext(ctx, filepath.Join(root, "deploy", "ci", "install-"+engine))
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("install %s (as root, or install Debian's packages yourself): %w", engine, err)
-	}
-	return nil
-}

@@ -13,9 +13,6 @@ import (
 // Wait is the value of --wait, which is given alone, as --wait=DURATION or as --wait=false.
 type Wait struct {
 	Timeout time.Duration // 0: no limit
-	// WasBool also accepts 0, 1, t and so on, for a flag that was released as a boolean. Elsewhere --wait=0 is an error,
-	// because it could mean either no wait or no limit.
-	WasBool bool
 
 	skip           *bool
 	skipsByDefault bool
@@ -45,10 +42,10 @@ func (w *Wait) Type() string { return "duration" }
 
 func (w *Wait) String() string { return w.Timeout.String() }
 
-// Set implements [pflag.Value].
+// Set implements [pflag.Value]. --wait=0 is an error, because it could mean either no wait or no limit.
 func (w *Wait) Set(text string) error {
 	waits, err := strconv.ParseBool(text)
-	if err != nil || (!w.WasBool && text != strconv.FormatBool(waits)) {
+	if err != nil || text != strconv.FormatBool(waits) {
 		timeout, err := time.ParseDuration(text)
 		if err != nil || timeout <= 0 {
 			return errors.New("the duration must be positive and have a unit (s, m or h), as in --wait=90s or --wait=8h")

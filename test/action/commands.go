@@ -94,7 +94,7 @@ func procedureCommands() []Action {
 			Start: ctl("host drain HOST FLAGS"), Repair: undoWith("host undrain HOST"),
 		},
 		{Name: "stop-campaign", RPCs: "StartCampaign StopCampaign", Form: "%", Aims: "restart", Start: func(c *Call) {
-			out := c.Ctl("fleet restart sales --no-wait")
+			out := c.Ctl("fleet restart sales --wait=false")
 			if id := c.findInOutput(campaignID, out); id != nil && c.Sleep(500*time.Millisecond) {
 				c.Ctl("fleet stop %s", id[1])
 			}

@@ -200,7 +200,7 @@ func (r *Run) listLeftovers(p *witnessv1.Pair) (commands []string) {
 		commands = append(commands, "pair resume sales")
 	}
 	if p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM {
-		commands = append(commands, "pair upgrade sales --continue --no-wait")
+		commands = append(commands, "pair upgrade sales --continue --wait=false")
 	}
 	for _, d := range p.GetDrained() {
 		commands = append(commands, "host undrain --stay "+d.GetHost())
@@ -268,7 +268,7 @@ func operate(c *Call) {
 		c.Repaired = time.Now() // This is the last repair, and it may have waited for the promotion's timeout.
 	case !c.hasRun("revert"): // nothing else is documented for a failed promotion
 	case strings.Contains(text, "pair reclone") && best.GetHost() == p.GetPrimary() && best.GetDiverged() != "":
-		c.Ctl("pair reclone sales %s --no-wait", best.GetDiverged())
+		c.Ctl("pair reclone sales %s --wait=false", best.GetDiverged())
 	case asksForDecision:
 		if !c.deleteMetadata(best.GetHost(), text) {
 			c.Ctl("pair failover sales --to %s --force --epoch %d --accept-loss", best.GetHost(), p.GetEpoch())

@@ -202,7 +202,7 @@ func (c *Call) followAdvice(advice check.Warning) string {
 		host = c.Seen().GetMirror()
 		command = "pair reclone " + lab.PairName + " --host " + host
 	}
-	if c.Ctl("%s --no-wait", command); c.Err != nil {
+	if c.Ctl("%s --wait=false", command); c.Err != nil {
 		return c.Err.Error()
 	}
 	c.incident.ordered[host]++

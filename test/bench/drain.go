@@ -218,7 +218,7 @@ func (l *testbed) createPairs(ctx context.Context, pairs int) (err error) {
 // untilArmed waits until every pair could fail over.
 func (l *testbed) untilArmed(ctx context.Context) error {
 	for _, p := range l.pairs {
-		if err := l.Command(ctx, "pair", "wait", p.Name, "--armed", "--for", "2m"); err != nil {
+		if err := l.Command(ctx, "pair", "wait", p.Name, "--armed", "--wait=2m"); err != nil {
 			return err
 		}
 	}

@@ -34,7 +34,7 @@ func (h *Host) runAgentCommand(ctx context.Context, input string, args ...string
 
 // BreakGlass makes the host accept writes without the witness. off names its partner and all spares.
 func (h *Host) BreakGlass(ctx context.Context, off ...string) error {
-	return h.runAgentCommand(ctx, "", "break-glass", "--config", h.config, "--partner-is-off", strings.Join(off, ","))
+	return h.runAgentCommand(ctx, "", "break-glass", "--config", h.config, "--host-off", strings.Join(off, ","))
 }
 
 // Enroll obtains a second certificate for the host. Its agent keeps using the first.

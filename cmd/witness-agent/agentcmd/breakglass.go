@@ -57,10 +57,7 @@ The command exits with 0 when clients can commit. You may repeat it.`,
 	}
 	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
 	cmd.Flags().StringVar(&req.PartnerOff, "host-off", "", "confirm without a prompt that these `hosts` are off")
-	cmdline.DefineAlias(cmd.Flags(), "partner-is-off", "host-off")
-	wait := cmdline.DefineWait(cmd.Flags(), nil, 2*time.Minute, "wait until the database accepts writes")
-	cmd.Flags().DurationVar(&wait.Timeout, "timeout", wait.Timeout, "")
-	cmdline.MarkOlder(cmd.Flags(), "timeout", "--wait=DURATION")
+	cmdline.DefineWait(cmd.Flags(), nil, 2*time.Minute, "wait until the database accepts writes")
 	return cmd
 }
 

@@ -141,7 +141,7 @@ func TestClusterForce(t *testing.T) {
 		{name: "prompt", typed: "nfs1", text: "Is nfs1 powered off?"},
 		{name: "wrong name", typed: "nfs2", code: exitFailed, text: "nothing was changed"},
 		{name: "lost response", lost: true, text: "nfs2 has confirmed the vote"},
-		{name: "no wait", flags: " --no-wait", text: "recorded for nfs2"},
+		{name: "no wait", flags: " --wait=false", text: "recorded for nfs2"},
 		{name: "unconfirmed", after: func(m cluster) { m.Nodes[1].Report.Confirmed = false }, code: exitNotDone, text: "TIMED_OUT"},
 		{name: "earlier report", after: func(m cluster) { m.Nodes[1].Report.Revision-- }, code: exitNotDone, text: "TIMED_OUT"},
 		{name: "overdue report", after: func(m cluster) { m.Nodes[1].Reporting = false }, code: exitNotDone, text: "TIMED_OUT"},

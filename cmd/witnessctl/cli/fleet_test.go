@@ -109,7 +109,7 @@ func TestFleet(t *testing.T) {
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{AsOf: nodetest.AsOf(), Pairs: []*witnessv1.Pair{
 			{Id: "id-1", Name: "pay-one"}, {Id: "id-2", Name: "pay-two"}, {Id: "id-3", Name: "shop"}}})
 		c.Say("StartCampaign", &witnessv1.StartCampaignResponse{Campaign: drainOf()})
-		c.expect("fleet restart pay-* --no-wait --at-once 2", exitDone, "witnessctl fleet wait drain-k3x")
+		c.expect("fleet restart pay-* --wait=false --at-once 2", exitDone, "witnessctl fleet wait drain-k3x")
 		order := c.lastRequest("StartCampaign").(*witnessv1.StartCampaignRequest).GetOrder()
 		if len(order.GetPairs()) != 0 || len(order.GetSelector().GetPatterns()) != 1 || order.GetAtOnce() != 2 {
 			t.Errorf("ordered %v", order)
@@ -120,7 +120,7 @@ func TestFleet(t *testing.T) {
 			}
 			return send(&witnessv1.StartCampaignResponse{Campaign: drainOf()})
 		})
-		c.expect("fleet restart pay-* --no-wait", exitDone, "witnessctl fleet wait drain-k3x")
+		c.expect("fleet restart pay-* --wait=false", exitDone, "witnessctl fleet wait drain-k3x")
 		c.expect("fleet restart pay-* --pending", exitUsage, "no pair matches")
 		c.expect("fleet restart crm", exitUsage, "no pair matches")
 		c.Fail("StopCampaign", nodetest.Refusal(codes.NotFound, "NO_SUCH_CAMPAIGN", "there is no campaign x",

@@ -41,7 +41,7 @@ func TestRecloneAfterConcurrentChange(t *testing.T) {
 			}
 			return send(&witnessv1.RecloneResponse{Procedure: procedureID})
 		})
-		c.expect("pair reclone sales db2 --no-wait", exitDone, procedureID)
+		c.expect("pair reclone sales db2 --wait=false", exitDone, procedureID)
 	})
 }
 
@@ -60,7 +60,7 @@ func TestUpgradeExitCodes(t *testing.T) {
 		c.expect("pair upgrade sales --to 17.2", exitUsage, "use a major version")
 		c.expect("pair upgrade sales --rollback", exitRefused, "no upgrade")
 		c.scriptProcedure("Upgrade", started, script(&witnessv1.Outcome{Reason: "READINESS_CHECK_FAILED"}))
-		c.expect("pair upgrade sales --to 17 --check", exitNotDone, "postgresql-upgrade.md", "archive_command such as cp")
+		c.expect("pair upgrade sales --to 17 --dry-run", exitNotDone, "postgresql-upgrade.md", "archive_command such as cp")
 		c.scriptProcedure("Upgrade", started, script(rolledBack))
 		c.expect("pair upgrade sales --to 17 --hold", exitNotDone, "rolled back")
 		c.scriptProcedure("Upgrade", started, &procedureScript{kind: upgrade, steps: []stepAt{{0, confirm}}})

@@ -61,7 +61,7 @@ func TestPrimaryWithIncompleteBinlog(t *testing.T) {
 }
 
 func TestFailoverToANamedMember(t *testing.T) {
-	const command = "pair failover sales --force --epoch 7 --accept-loss --no-wait "
+	const command = "pair failover sales --force --epoch 7 --accept-loss --wait=false "
 	withHarness(t, func(c *harness) {
 		c.requireHostOff()
 		c.expect(command+"--to db2 --host-off db1", exitDone)

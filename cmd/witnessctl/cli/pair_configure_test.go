@@ -44,7 +44,7 @@ func TestConfigure(t *testing.T) {
 		c.expectGolden("show-shared", "pair show sales --verbose")
 		c.expectGolden("show-shared-summary", "pair show sales")
 		c.expect("pair reload sales", exitDone, "restart pending for max_connections")
-		c.expect("pair configure sales --set work_mem=1MB --no-wait", exitDone, "db2: not applied yet")
+		c.expect("pair configure sales --set work_mem=1MB --wait=false", exitDone, "db2: not applied yet")
 		c.expect("pair configure sales", exitUsage, "no change was given", "witnessctl pair reload sales")
 		c.expect("pair configure sales --set work_mem", exitUsage, `"work_mem" is not SETTING=VALUE`)
 	})

@@ -43,7 +43,7 @@ func TestDrill(t *testing.T) {
 			q.GetDegree() != witnessv1.DrillDegree_DRILL_DEGREE_PLUG {
 			t.Errorf("asked for %v", q)
 		}
-		c.expect("pair drill sales --switchover --confirm db1 --no-wait", exitDone, "pair drill sales --stop")
+		c.expect("pair drill sales --switchover --confirm db1 --wait=false", exitDone, "pair drill sales --stop")
 		c.expect("pair drill sales --switchover --pull-plug", exitUsage)
 		c.Say("StopDrill", &witnessv1.StopDrillResponse{Pair: nodetest.Pair("sales")})
 		c.expect("pair drill sales --stop", exitDone, "sales")

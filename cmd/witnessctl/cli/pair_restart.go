@@ -40,8 +40,8 @@ func (r *runner) pairRestart() *cobra.Command {
 		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
-		// An unset variable in a script must not restart the primary. Only the released --replica may be empty.
-		if q.GetReplica() == "" && cmd.Flags().Changed("host") && !cmd.Flags().Changed("replica") {
+		// An unset variable in a script must not restart the primary.
+		if q.GetReplica() == "" && cmd.Flags().Changed("host") {
 			return cmdline.UsageErrorf("--host needs a host")
 		}
 		a, err := r.getPair(ctx, args[0], false)
@@ -88,7 +88,6 @@ func (r *runner) pairRestart() *cobra.Command {
 	cmd.Flags().BoolVar(&q.Interrupt, "interrupt", false,
 		"restart the primary in place, with downtime")
 	cmd.Flags().StringVar(&q.Replica, "host", "", "restart only the replica on this `host`")
-	cmdline.DefineAlias(cmd.Flags(), "replica", "host")
 	cmd.MarkFlagsMutuallyExclusive("interrupt", "host")
 	registerCompletion(cmd, "host", r.completeReplica)
 	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)

@@ -57,11 +57,11 @@ func TestWait(t *testing.T) {
 			[]string{"sales: armed, primary db1", "... sales: exposed, "}},
 		{"serving already", "pair wait sales --serving", exitDone, 0, []string{"sales: exposed, "}},
 		{"both", "pair wait sales --serving --armed", exitDone, 7 * time.Second, []string{"sales: armed, "}},
-		{"too late", "pair wait sales --armed --for 3s", exitRefused, 3 * time.Second,
+		{"too late", "pair wait sales --armed --wait=3s", exitRefused, 3 * time.Second,
 			[]string{"not armed within 3.0s: sales: exposed, ", "do:  see witnessctl pair explain sales"}},
 		{"for programs", "pair wait sales --armed -o json", exitDone, 7 * time.Second, []string{`"failover_ready": true`}},
 		{"nothing to wait for", "pair wait sales", exitUsage, 0, []string{"armed serving"}},
-		{"no time", "pair wait sales --armed --for 0s", exitUsage, 0, []string{"must be positive"}},
+		{"no time", "pair wait sales --armed --wait=0s", exitUsage, 0, []string{"must be positive"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -120,7 +120,7 @@ func TestWaitNeedsProof(t *testing.T) {
 				c.servePair(func() *witnessv1.Pair {
 					return nodetest.Pair("sales", func(p *witnessv1.Pair) { change(p, time.Since(began)) })
 				})
-				c.expect("pair wait sales --armed --for 5s", exitRefused, "not armed within 5.0s")
+				c.expect("pair wait sales --armed --wait=5s", exitRefused, "not armed within 5.0s")
 			})
 		})
 	}
@@ -163,7 +163,7 @@ func TestWaitWithUnreachableWitness(t *testing.T) {
 		for _, node := range []string{"w1:7401", "w2:7401", "w3:7401"} {
 			c.Kill(node)
 		}
-		c.expect("pair wait sales --armed --for 5s", exitUnreached, "connection refused")
+		c.expect("pair wait sales --armed --wait=5s", exitUnreached, "connection refused")
 	})
 }
 
@@ -246,7 +246,7 @@ func TestAcceptWarnings(t *testing.T) {
 func TestWaitWithoutAQuorum(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.Fail("WatchPairs", nodetest.Refusal(codes.Unavailable, "NO_LEADER", "node w1 knows of no leader", ""))
-		c.expect("pair wait sales --armed --for 5s", exitUnreached, "has no leader", "until a majority is up")
+		c.expect("pair wait sales --armed --wait=5s", exitUnreached, "has no leader", "until a majority is up")
 	})
 }
 
@@ -266,7 +266,7 @@ func TestWaitRepeatsNoLine(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.servePair(func() *witnessv1.Pair { return nodetest.Pair("sales") })
 		c.Say("GetPair", &witnessv1.GetPairResponse{Pair: nodetest.Pair("sales", nodetest.Exposed)})
-		c.expect("pair wait sales --armed --for 15s", exitRefused)
+		c.expect("pair wait sales --armed --wait=15s", exitRefused)
 		if n := strings.Count(c.err.String(), "... sales: exposed"); n != 1 {
 			t.Errorf("%d lines of progress:\n%s", n, c.err)
 		}

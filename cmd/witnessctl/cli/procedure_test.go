@@ -196,7 +196,7 @@ func TestNoWait(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.setPair(nodetest.Pair("sales"))
 		c.Say("Switchover", startSwitchover())
-		c.expectGolden("switchover-no-wait", "pair switchover sales --no-wait")
+		c.expectGolden("switchover-no-wait", "pair switchover sales --wait=false")
 		if len(c.Calls("WatchProcedure")) > 0 {
 			t.Error("watched")
 		}

@@ -60,7 +60,6 @@ Once a pair has a replica, a primary that reboots accepts writes only after it h
 	flags.BoolVar(&o.spare, "spare", false, "let the witness make it the mirror or the site standby")
 	flags.DurationVar(&o.delay, "delay", 0, "apply each commit only after this `duration`")
 	wait := cmdline.DefineWait(flags, &o.noWait, defaultWaitTimeout, "wait until it has caught up")
-	wait.WasBool = true
 	olderForFlag(flags, &wait.Timeout)
 	flags.Var(&o.expected.revision, "expect-revision", "refuse if the pair's `revision` has changed")
 	registerCompletion(cmd, "host", cobra.NoFileCompletions)

@@ -169,7 +169,7 @@ func TestRestartReplicasFirst(t *testing.T) {
 		c.expectRequest("Restart", &witnessv1.RestartRequest{Pair: salesID, ExpectedEpoch: 7, By: "ann@desk"})
 		expectOrder("--expect-revision 11", exitRefused, "")
 		expectOrder("--interrupt", exitDone, "pair")
-		expectOrder("--replica db5", exitNotDone, "db5")
+		expectOrder("--host db5", exitNotDone, "db5")
 
 		warned := nodetest.Explained(withReplicas())
 		warned.Verdicts[1].Preconditions[0] = &witnessv1.Precondition{Reason: reasonCriticalWarning, Detail: "a rule is missing"}

@@ -96,12 +96,12 @@ func TestReplicaWait(t *testing.T) {
 		c.Say("SetReplica", &witnessv1.SetReplicaResponse{Pair: nodetest.Pair("sales", justAdded)})
 		c.changePairAfter(time.Minute, nodetest.Pair("sales", justAdded), withReplicas(nodetest.SiteArmed, nodetest.Silent("db4", time.Hour)))
 		c.expect("pair wait sales --site-armed", exitRefused, "site failover is off")
-		c.expect("pair wait sales --replica db9", exitRefused, "db9 is not a replica of sales")
-		c.expect("pair wait sales --replica ''", exitUsage)
-		c.expect("replica add sales --host db3 --wait --for 5s", exitRefused, "not caught up within 5.0s")
+		c.expect("pair wait sales --host db9", exitRefused, "db9 is not a replica of sales")
+		c.expect("pair wait sales --host ''", exitUsage)
+		c.expect("replica add sales --host db3 --wait=5s", exitRefused, "not caught up within 5.0s")
 		c.expect("replica add sales --host db3 --wait", exitDone, "is joining", "is replicating, lag 48.0 kB, 0.6s")
-		c.expect("pair wait sales --armed --site-armed --replica rep1 --for 5s", exitDone)
-		c.expect("pair wait sales --replica db4 --for 5s", exitRefused, "db4 (spare) is unreachable")
+		c.expect("pair wait sales --armed --site-armed --host rep1 --wait=5s", exitDone)
+		c.expect("pair wait sales --host db4 --wait=5s", exitRefused, "db4 (spare) is unreachable")
 	})
 }
 
@@ -155,7 +155,7 @@ func TestWarningDoesNotHideBlockedSiteFailover(t *testing.T) {
 		p.SiteFailoverReady, p.SiteFailoverBlocked = false, &witnessv1.Precondition{Detail: "no watchdog"}
 		p.GetHosts()[0].GetReport().Engine.Warning = "no checksums"
 		c.changePairAfter(time.Hour, p, p)
-		c.expect("pair wait sales --site-armed --for 5s", exitRefused, "no watchdog", "no checksums")
+		c.expect("pair wait sales --site-armed --wait=5s", exitRefused, "no watchdog", "no checksums")
 	})
 }
 
@@ -218,7 +218,7 @@ func TestExitCodesWithReplicas(t *testing.T) {
 		c.changePairAfter(time.Second, withReplicas(nodetest.Silent("db5", time.Hour)), withReplicas(nodetest.CommitsWait))
 		c.expect("pair explain sales --exit-code", exitDone, "spare: NOT ready: db5 has not reported")
 		time.Sleep(2 * time.Second)
-		c.expect("pair wait sales --serving --for 5s", exitRefused, "commits wait")
+		c.expect("pair wait sales --serving --wait=5s", exitRefused, "commits wait")
 		a := nodetest.Explained(withReplicas(nodetest.CommitsWait))
 		a.Verdicts[0].Ready = true
 		c.Say("ExplainPair", a)

@@ -38,12 +38,16 @@ func TestWaitForms(t *testing.T) {
 	})
 }
 
+func TestEmptyHostIsRefused(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.expect("pair restart sales --host=", exitUsage, "--host needs a host")
+		c.expect("pair reclone sales --host=", exitUsage, "--host needs a host")
+	})
+}
+
 func TestOlderFlags(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.expect("pair upgrade sales --check --rollback", exitUsage, "[dry-run rollback] were all set")
-		c.expect("replica add sales --wait=0", exitUsage, "name the replica")
-		c.expect("pair restart sales --host=", exitUsage, "--host needs a host")
-		c.expect("pair reclone sales --host=", exitUsage, "--host needs a host")
 		c.expect("pair upgrade --help", exitDone)
 		current, older, _ := strings.Cut(c.out.String(), "Older Flags:")
 		for _, flag := range []string{"--check", "--no-wait"} {

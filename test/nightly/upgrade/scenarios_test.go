@@ -148,7 +148,7 @@ func TestWayBack(t *testing.T) {
 func TestAgentsKilled(t *testing.T) {
 	l := startPair(t, debianLayout())
 	l.StartWriters()
-	l.Ctl("pair upgrade sales --to 17 --no-wait")
+	l.Ctl("pair upgrade sales --to 17 --wait=false")
 	for _, at := range []struct {
 		host *lab.Host
 		file string

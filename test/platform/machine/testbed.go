@@ -212,7 +212,7 @@ func (l *testbed) readState(ctx context.Context) (state, error) {
 
 // readArmedState waits until the pair is armed.
 func (l *testbed) readArmedState(ctx context.Context) (state, error) {
-	if _, err := l.runScript(ctx, "witnessctl pair wait "+pair+" --armed --for 3m"); err != nil {
+	if _, err := l.runScript(ctx, "witnessctl pair wait "+pair+" --armed --wait=3m"); err != nil {
 		return state{}, err
 	}
 	return l.readState(ctx)

@@ -466,7 +466,7 @@ func (r *Record) applyAdopt(b Adopt) (Fact, *Refusal) {
 func (r *Record) refuseBusy() *Refusal {
 	p := r.Procedure
 	return refuse(ReasonProcedureUnderWay, "wait for it to finish",
-		"%v %s is under way for pair %s (step %v)", p.Kind, p.ID, r.Name, p.Step)
+		"%v %s is under way for pair %s (step %s)", p.Kind, p.ID, r.Name, p.Step.title())
 }
 
 func (r *Record) noProcedure(id string) *Refusal {

@@ -51,7 +51,7 @@ func TestCheckpointStep(t *testing.T) {
 			l.serveFor(30*time.Second, over)
 			l.wantStep(pair.StepRelease)
 			l.serveFor(time.Second, over)
-			l.wantTimeout("step release took longer than 30s (pair set --release-timeout); a still accepts writes")
+			l.wantTimeout("step demote took longer than 30s (pair set --release-timeout); a still accepts writes")
 		},
 		"a primary that does not finish its shutdown is named": func(l *leader) {
 			for range 31 {
@@ -84,7 +84,7 @@ func TestCheckpointStep(t *testing.T) {
 			}
 			l.wantStep(pair.StepRelease)
 			l.serveFor(12*time.Second, over)
-			l.wantTimeout("step release")
+			l.wantTimeout("step demote")
 		},
 		"it can be canceled": func(l *leader) {
 			l.mustSubmit(pair.CancelRequest{By: "op"})

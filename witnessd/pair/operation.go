@@ -138,7 +138,11 @@ func (op *operation) refuseBusy(r Record) *Refusal {
 	if a.ID == "" {
 		return refuse(reason, remedy, "a %s is under way for pair %s", op.name, r.Name)
 	}
-	return refuse(reason, remedy, "%s %s is under way for pair %s (step %s)", op.name, a.ID, r.Name, a.Step)
+	step := a.Step
+	if step == StepRelease.String() {
+		step = StepRelease.title()
+	}
+	return refuse(reason, remedy, "%s %s is under way for pair %s (step %s)", op.name, a.ID, r.Name, step)
 }
 
 // repair is a change by which the witness restores service or protection.

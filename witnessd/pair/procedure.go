@@ -219,7 +219,7 @@ func explainTimeout(r Record, w Watch, now Instant) string {
 	default:
 		cause = fmt.Sprintf("%s has not finished its shutdown: %s", r.Primary, cmp.Or(complaint, "see its server log"))
 	}
-	return fmt.Sprintf("step %v took longer than %s; %s", p.Step, limit, cause)
+	return fmt.Sprintf("step %s took longer than %s; %s", p.Step.title(), limit, cause)
 }
 
 // promotionBlockedAfterRelease returns why a release will not lead to a promotion, or "" if it still may.
@@ -282,7 +282,7 @@ func advanceRemoval(r Record, w Watch, _ Instant, late bool) (Watch, []Action) {
 	case s.Heard && s.Report.Unmanaged && s.Report.Revision == r.Revision: // ignore confirmations of earlier removals
 		return propose(r, w, Remove{Cause: fmt.Sprintf("%s confirmed that it is no longer managed", r.Primary)}, 0, nil)
 	case w.epochReleased(r):
-		return propose(r, w, Remove{Cause: fmt.Sprintf("%s released epoch %d", r.Primary, r.Epoch)}, 0, nil)
+		return propose(r, w, Remove{Cause: fmt.Sprintf("%s stepped down in epoch %d", r.Primary, r.Epoch)}, 0, nil)
 	case late && r.Procedure.HostOff == r.Primary:
 		return propose(r, w, Remove{Cause: fmt.Sprintf("%s stated that %s is off", r.Procedure.By, r.Primary)}, 0, nil)
 	case late:
@@ -341,11 +341,11 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	}
 	switch {
 	case w.epochReleased(r) && w.lastKnown(r, r.Primary).Report.LacksMark:
-		b.Cause = fmt.Sprintf("%s is older than the pair and released epoch %d", r.Primary, r.Epoch)
+		b.Cause = fmt.Sprintf("%s is older than the pair and stepped down in epoch %d", r.Primary, r.Epoch)
 	case w.epochEnding(r) && r.Procedure != nil:
-		b.Cause = fmt.Sprintf("%s stopped and released epoch %d", r.Primary, r.Epoch)
+		b.Cause = fmt.Sprintf("%s stopped and stepped down in epoch %d", r.Primary, r.Epoch)
 	case w.epochEnding(r):
-		b.Cause = fmt.Sprintf("%s lost its database and released epoch %d", r.Primary, r.Epoch)
+		b.Cause = fmt.Sprintf("%s lost its database and stepped down in epoch %d", r.Primary, r.Epoch)
 	default:
 		b.Cause = fmt.Sprintf("lease of %s ended %v ago, last seen %s", r.Primary,
 			round(now.Sub(w.LeaseUntil)), lastSeenText(*w.lastKnown(r, r.Primary), now))
@@ -380,11 +380,11 @@ func reinstateReason(r Record, w Watch, now Instant) string {
 	}
 	switch {
 	case r.Mode != ModeAutomatic:
-		return fmt.Sprintf("epoch %d was released and mode is %v", r.Epoch, r.Mode)
+		return fmt.Sprintf("epoch %d was ended by its primary and mode is %v", r.Epoch, r.Mode)
 	case r.Right == RightSole && w.epochReleased(r) && !w.ReleasedEverything:
-		return fmt.Sprintf("epoch %d was released while only %s had all commits", r.Epoch, r.Primary)
+		return fmt.Sprintf("epoch %d was ended by its primary while only %s had all commits", r.Epoch, r.Primary)
 	case now >= w.promotionDeadline(r, now), w.hasLostMirror(r, now):
-		return fmt.Sprintf("epoch %d was released and %s could not be promoted", r.Epoch, r.Mirror)
+		return fmt.Sprintf("epoch %d was ended by its primary and %s could not be promoted", r.Epoch, r.Mirror)
 	}
 	return ""
 }

@@ -178,6 +178,14 @@ func (s ProcedureStep) String() string {
 	}, int(s))
 }
 
+// title names the step as the manual does. String cannot, because [Record.Apply] and the API use it.
+func (s ProcedureStep) title() string {
+	if s == StepRelease {
+		return "demote"
+	}
+	return s.String()
+}
+
 // enumName returns the name of an enum value. Enums start at 1, so that the zero value is never valid.
 func enumName(words []string, i int) string {
 	if i < 1 || i > len(words) {

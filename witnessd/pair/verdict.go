@@ -269,7 +269,7 @@ func stageText(r Record, w Watch, now Instant) string {
 func underWay(r Record, w Watch) string {
 	switch {
 	case r.Procedure != nil:
-		return fmt.Sprintf("%v %s is at step %v", r.Procedure.Kind, r.Procedure.ID, r.Procedure.Step)
+		return fmt.Sprintf("%v %s is at step %s", r.Procedure.Kind, r.Procedure.ID, r.Procedure.Step.title())
 	case w.Pending.Active:
 		return "a change is being committed"
 	default:

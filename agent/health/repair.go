@@ -27,14 +27,14 @@ func (m *Monitor) findRepairWarnings(s *lease.State, partnerServes bool) []lease
 func describeLastRung(err error, pair, host string) []lease.Warning {
 	switch {
 	case errors.Is(err, engine.ErrNeedsClone):
-		return []lease.Warning{warning.CloneNeeded.With("cannot "+engine.OneLine(err.Error()),
+		return []lease.Warning{warning.CloneNeeded.With(lease.DescribeFailure(engine.OneLine(err.Error())),
 			fmt.Sprintf("witnessctl pair reclone %s --host %s", pair, host))}
 	case errors.Is(err, engine.ErrKeepsCommits):
-		return []lease.Warning{warning.CloneNeeded.With("cannot "+engine.OneLine(err.Error()),
+		return []lease.Warning{warning.CloneNeeded.With(lease.DescribeFailure(engine.OneLine(err.Error())),
 			fmt.Sprintf("decide which copy is right; to keep the primary's and save this one beside it, run "+
 				"witnessctl pair reclone %s --host %s", pair, host))}
 	case errors.Is(err, supervisor.ErrRepairBlocked):
-		return []lease.Warning{warning.RepairBlocked.With("cannot "+engine.OneLine(err.Error()),
+		return []lease.Warning{warning.RepairBlocked.With(lease.DescribeFailure(engine.OneLine(err.Error())),
 			"fix that cause, and the agent resumes; for details, run witness-agent doctor on "+host)}
 	}
 	return nil

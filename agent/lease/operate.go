@@ -329,9 +329,24 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 // failureText names the operation once. Most errors of engines begin with it, as in "follow db2: connection refused".
 func (e EngineDone) failureText() string {
 	if op := e.Op.String(); strings.HasPrefix(e.Err, op+":") || strings.HasPrefix(e.Err, op+" ") {
-		return "cannot " + e.Err
+		return DescribeFailure(e.Err)
 	}
 	return fmt.Sprintf("%v: %s", e.Op, e.Err)
+}
+
+// DescribeFailure words an engine's error, which begins with the operation that failed, in the terms of the manual.
+func DescribeFailure(err string) string {
+	for _, op := range []struct{ name, action string }{
+		{"follow ", "replicate from "},
+		{"promote: step start_server: start the server:", "start the database:"},
+		{"release commits:", "turn synchronous replication off:"},
+		{"hold commits:", "turn synchronous replication on:"},
+	} {
+		if cause, ok := strings.CutPrefix(err, op.name); ok {
+			return "cannot " + op.action + cause
+		}
+	}
+	return "cannot " + err
 }
 
 func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {

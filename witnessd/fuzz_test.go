@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/goccy/go-yaml"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/witnessd/witnessd/internal/configfile"
 	"github.com/witnessd/witnessd/witnessd"

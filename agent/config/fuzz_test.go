@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/goccy/go-yaml"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/witnessd/witnessd/internal/configfile"
 )

@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/goccy/go-yaml"
-
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/demo"
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
@@ -69,15 +67,19 @@ func (i *Instance) UnmarshalYAML(decode func(any) error) error {
 
 // MarshalYAML prints only the section of the engine in use.
 func (i Instance) MarshalYAML() (any, error) {
-	m := yaml.MapSlice{
-		{Key: "name", Value: i.Name}, {Key: "engine", Value: i.Engine}, {Key: "gate", Value: i.Gate},
-		{Key: "vip", Value: i.VIP}, {Key: "pgbouncer", Value: i.PgBouncer},
-		{Key: "accepted_differences", Value: i.AcceptedDifferences},
-	}
+	section := map[string]any{}
 	if spec := i.Spec(); spec.Name != "" {
-		m = append(m, yaml.MapItem{Key: spec.Section, Value: spec.Config})
+		section[spec.Section] = spec.Config
 	}
-	return m, nil
+	return struct {
+		Name                string         `yaml:"name"`
+		Engine              string         `yaml:"engine"`
+		Gate                Gate           `yaml:"gate"`
+		VIP                 VIP            `yaml:"vip"`
+		PgBouncer           pooler.Config  `yaml:"pgbouncer"`
+		AcceptedDifferences []string       `yaml:"accepted_differences"`
+		Section             map[string]any `yaml:",inline"`
+	}{i.Name, i.Engine, i.Gate, i.VIP, i.PgBouncer, i.AcceptedDifferences, section}, nil
 }
 
 func (i Instance) validate() error {

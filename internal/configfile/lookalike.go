@@ -2,13 +2,13 @@ package configfile
 
 import (
 	"fmt"
-	"slices"
+	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/goccy/go-yaml/token"
 )
+
+// This file finds the characters that word processors, web pages and other encodings leave in a file.
 
 const (
 	doubleQuotes = "“”„‟«»″＂"
@@ -16,125 +16,132 @@ const (
 	dashes       = "‐‑‒–—−"
 )
 
-// sourceText is the text of a configuration file.
-type sourceText struct {
-	text    string
-	lines   []string
-	invalid []bool // lines with invalid UTF-8
-	tokens  token.Tokens
+// mask stands for an unreadable character. It is a Unicode noncharacter, which no text contains.
+const mask = '\ufdd0'
+
+// isUnreadable reports whether the library refuses a character without a line number and even in a comment, skips it,
+// or takes it for a line break.
+func isUnreadable(r rune) bool {
+	return (r < ' ' && r != '\t' && r != '\n') || strings.ContainsRune("\u0085\u2028\u2029\ufeff\ufffe\uffff", r)
 }
 
-// newSourceText requires text with LF line endings.
-func newSourceText(text string) sourceText {
-	t := sourceText{text: text, lines: strings.Split(text, "\n"), tokens: tokenize(text)}
-	for _, line := range t.lines {
-		t.invalid = append(t.invalid, !utf8.ValidString(line))
+// maskUnreadable replaces invalid UTF-8 and unreadable characters by mask, and keeps all positions. A comment may then
+// be in any code page. The checker refuses a mask in a key or a value.
+func maskUnreadable(text string) string {
+	var b strings.Builder
+	b.Grow(len(text))
+	for i, r := range text {
+		if isUnreadable(r) || (r == utf8.RuneError && !strings.HasPrefix(text[i:], string(r))) {
+			r = mask
+		}
+		b.WriteRune(r)
 	}
-	return t
+	return b.String()
 }
 
-// checkLookalikes finds characters that YAML would silently misread: invalid UTF-8, which it replaces, and
-// typographic quotes and spaces, which become part of the value. Comments are ignored, and quoted values are
-// taken as intended.
-func (t sourceText) checkLookalikes() error {
-	for _, one := range t.tokens {
-		if one.Type == token.CommentType {
+// findEdgeLookalike returns a typographic quote or an unusual space that would silently become part of an unquoted
+// value. Within a value, such characters are taken as intended.
+func findEdgeLookalike(value string) (rune, bool) {
+	first, _ := utf8.DecodeRuneInString(value)
+	if isBlank(first) || strings.ContainsRune(doubleQuotes+singleQuotes, first) {
+		return first, true
+	}
+	last, _ := utf8.DecodeLastRuneInString(value)
+	return last, isBlank(last)
+}
+
+// locateRune returns an error that describes the first r in the masked text, from the position of another error on.
+func locateRune(text string, r rune, from positionError) positionError {
+	original := []rune(text)
+	at := positionError{line: 1}
+	for i, c := range []rune(maskUnreadable(text)) {
+		at.column++
+		if c == r && (at.line > from.line || (at.line == from.line && at.column >= from.column)) {
+			at.what = describeLookalike(original[i]) + from.what
+			return at
+		}
+		if c == '\n' {
+			at = positionError{line: at.line + 1}
+		}
+	}
+	from.what = describeLookalike(r) + from.what
+	return from
+}
+
+// findPreviousLine returns the last line above another that is neither empty nor a comment. The parser may notice an
+// invalid key only at the next one.
+func findPreviousLine(text string, line int) int {
+	previous := line
+	number := 0
+	for content := range strings.Lines(text) {
+		number++
+		content = strings.Trim(content, " \t\n")
+		if number < line && content != "" && content[0] != '#' {
+			previous = number
+		}
+	}
+	return previous
+}
+
+// intended matches quoted text and comments well enough for a hint.
+var intended = regexp.MustCompile(`"[^"]*"|'[^']*'|(^|\s)#.*`)
+
+// explainError puts the probable cause in front of an error, if the lines from first to its own show one.
+func explainError(text string, err positionError, first int) positionError {
+	number := 0
+	for line := range strings.Lines(text) {
+		number++
+		if number != first && number != err.line {
 			continue
 		}
-		if strings.ContainsRune(one.Origin, 0) {
-			return t.errorAtRune(one, 0,
-				"the character NUL: the file is binary, or UTF-16 without a byte-order mark; save it as UTF-8")
-		}
-		if strings.ContainsRune(one.Origin, utf8.RuneError) && t.onInvalidLine(one) {
-			return t.errorAtRune(one, utf8.RuneError,
-				"invalid UTF-8: save the file as UTF-8, or retype the character")
-		}
-		if !isPlain(one) || one.Value == "" {
-			continue
-		}
-		first, _ := utf8.DecodeRuneInString(one.Value)
-		last, _ := utf8.DecodeLastRuneInString(one.Value)
-		for _, r := range []rune{first, last} {
-			if isBlank(r) || (r == first && strings.ContainsRune(doubleQuotes+singleQuotes, r)) {
-				return t.errorAtRune(one, r, describeLookalike(r)+"; if it is intended, put the whole value between plain quotes")
-			}
+		line = intended.ReplaceAllStringFunc(line, func(s string) string {
+			return strings.Repeat(" ", utf8.RuneCountInString(s))
+		})
+		if column, cause := findCause(line); cause != "" {
+			return positionError{number, column, cause + "; " + err.what}
 		}
 	}
-	return nil
+	return err
 }
 
-// explainError finds the character, if any, that probably caused an error on a line.
-func (t sourceText) explainError(line int, syntax bool) error {
-	if syntax {
-		if bad := t.checkLineStarts(line); bad != nil {
-			return bad
+// findCause describes the first character of a line that was probably not meant. It returns "" if there is none.
+func findCause(line string) (column int, cause string) {
+	if strings.HasPrefix(line, "```") {
+		return 1, "``` belongs to the page that this was copied from: remove this line, and the one at the end"
+	}
+	indentation := len(line) - len(strings.TrimLeft(line, " \t"))
+	if tab := strings.IndexByte(line[:indentation], '\t'); tab >= 0 && strings.TrimSpace(line) != "" {
+		return tab + 1, "a tab in the indentation: type spaces instead"
+	}
+	for i, r := range []rune(line) {
+		_, isWide := fullWidthToASCII(r)
+		isListDash := i == indentation && strings.ContainsRune(dashes, r)
+		if isWide || isListDash || isBlank(r) || isUnreadable(r) || r == utf8.RuneError {
+			return i + 1, describeLookalike(r)
 		}
 	}
-	// The parser may report an invalid key only on the next line, after any comments.
-	previous := 0
-	for _, one := range t.tokens {
-		if syntax && one.Type != token.CommentType && one.Position.Line < line {
-			previous = one.Position.Line
-		}
-	}
-	for _, one := range t.tokens {
-		near := one.Position.Line == line || one.Position.Line == previous
-		if !near || !isPlain(one) {
-			continue
-		}
-		for n, r := range one.Value {
-			_, wide := fullWidthToASCII(r)
-			if isBlank(r) || wide || (n == 0 && strings.ContainsRune(dashes, r)) {
-				return t.errorAtRune(one, r, describeLookalike(r))
-			}
-		}
-	}
-	return nil
-}
-
-// checkLineStarts looks for invalid characters at the start of each line, up to the line after an error.
-func (t sourceText) checkLineStarts(line int) error {
-	for n, text := range t.lines[:min(line+1, len(t.lines))] {
-		rest := strings.TrimLeft(text, " \t")
-		tab := strings.IndexByte(text[:len(text)-len(rest)], '\t')
-		switch {
-		case tab >= 0 && rest != "" && rest[0] != '#':
-			return positionError{n + 1, tab + 1, "a tab in the indentation: type spaces instead"}
-		case strings.HasPrefix(text, "```"):
-			return positionError{n + 1, 1,
-				"``` belongs to the page that this was copied from: remove this line, and the one at the end"}
-		}
-	}
-	return nil
-}
-
-// isPlain reports whether a token is an unquoted key or value, and not a block scalar.
-func isPlain(one *token.Token) bool {
-	before := one.Prev
-	for before != nil && before.Type == token.CommentType {
-		before = before.Prev
-	}
-	return one.Type == token.StringType &&
-		(before == nil || (before.Type != token.LiteralType && before.Type != token.FoldedType))
+	return 0, ""
 }
 
 // isBlank reports whether a character looks like a space or is invisible, but is not whitespace in YAML.
 func isBlank(r rune) bool { return r != ' ' && unicode.In(r, unicode.Zs, unicode.Cf) }
 
-// describeLookalike names a character and its ASCII replacement. It returns "" for other characters.
+// describeLookalike names a character and its ASCII replacement.
 func describeLookalike(r rune) string {
 	name := ""
 	plain := ""
 	ascii, wide := fullWidthToASCII(r)
 	switch {
+	case r == 0:
+		return "the character NUL: the file is binary, or UTF-16 without a byte-order mark; save it as UTF-8"
+	case r == utf8.RuneError:
+		return "invalid UTF-8: save the file as UTF-8, or retype the character"
 	case strings.ContainsRune("\u00a0\u2007\u202f", r):
 		name = "a non-breaking space"
 		plain = "a plain space"
 	case isBlank(r) && unicode.Is(unicode.Zs, r):
 		name = "a space of another width"
 		plain = "a plain space"
-	case isBlank(r):
-		return fmt.Sprintf("an invisible character (%U): remove it, or type the line again", r)
 	case strings.ContainsRune(doubleQuotes, r):
 		name = "the typographic quote " + string(r)
 		plain = `"`
@@ -148,43 +155,7 @@ func describeLookalike(r rune) string {
 		name = "the full-width character " + string(r)
 		plain = string(ascii)
 	default:
-		return ""
+		return fmt.Sprintf("an invisible character (%U): remove it, or type the line again", r)
 	}
 	return fmt.Sprintf("%s (%U): type %s instead", name, r, plain)
-}
-
-// positionError formats an error with its position in the file, as the decoder does.
-type positionError struct {
-	line, column int
-	what         string
-}
-
-func (p positionError) Error() string { return fmt.Sprintf("[%d:%d] %s", p.line, p.column, p.what) }
-
-// errorAt returns an error at the start of a token.
-func errorAt(at *token.Token, format string, args ...any) positionError {
-	return positionError{at.Position.Line, at.Position.Column, fmt.Sprintf(format, args...)}
-}
-
-// onInvalidLine reports whether one of a token's lines is not UTF-8.
-func (t sourceText) onInvalidLine(one *token.Token) bool {
-	first := min(max(one.Position.Line, 1), len(t.lines))
-	last := min(first+strings.Count(one.Origin, "\n"), len(t.lines))
-	return slices.Contains(t.invalid[first-1:last], true)
-}
-
-// errorAtRune returns an error at the first occurrence of a character, searching from the start of a token.
-func (t sourceText) errorAtRune(one *token.Token, r rune, what string) error {
-	from := one.Position.Column
-	for n := max(one.Position.Line, 1); n <= len(t.lines); n++ {
-		column := 0
-		for _, c := range t.lines[n-1] {
-			column++
-			if c == r && column >= from {
-				return positionError{n, column, what}
-			}
-		}
-		from = 1
-	}
-	return positionError{one.Position.Line, one.Position.Column, what}
 }

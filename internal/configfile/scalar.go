@@ -7,46 +7,49 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"go.yaml.in/yaml/v4"
 )
 
 // ParseValue reads a single value as [DecodeYAML] does.
 func ParseValue[T bool | time.Duration](text string) (value T, err error) {
-	if expected := setScalar(text, reflect.ValueOf(&value).Elem()); expected != "" {
-		err = fmt.Errorf("must be %s", expected)
+	node, expected := normalizeScalar(text, reflect.TypeFor[T]())
+	if node == nil {
+		return value, fmt.Errorf("must be %s", expected)
 	}
+	err = node.Load(&value)
 	return value, err
 }
 
-// setScalar sets into from the text of a single value. If the text does not fit, it returns what was expected.
-func setScalar(text string, into reflect.Value) (expected string) {
-	switch {
-	case into.Type() == reflect.TypeFor[time.Duration]():
-		d, err := time.ParseDuration(text)
-		if err != nil {
-			return fmt.Sprintf("a duration with its unit (ms, s, m or h), not %.40q: write %s", text, suggestDuration(text))
+// normalizeScalar spells a single value so that the library reads it as its type requires. By itself, the library
+// reads 030 as 24 and refuses "true" in quotes. If the text does not fit, the result is nil and what was expected.
+func normalizeScalar(text string, t reflect.Type) (node *yaml.Node, expected string) {
+	switch zero := reflect.Zero(t); {
+	case t == reflect.TypeFor[time.Duration]():
+		if _, err := time.ParseDuration(text); err != nil {
+			return nil, fmt.Sprintf("a duration with its unit (ms, s, m or h), not %.40q: write %s", text,
+				suggestDuration(text))
 		}
-		into.SetInt(int64(d))
-	case into.Kind() == reflect.String:
-		into.SetString(text)
-	case into.Kind() == reflect.Bool:
+		return newScalar(stringTag, text), ""
+	case t.Kind() == reflect.String:
+		return newScalar(stringTag, text), ""
+	case t.Kind() == reflect.Bool:
 		switch MatchWord(text, "true", "yes", "on", "false", "no", "off") {
 		case "true", "yes", "on":
-			into.SetBool(true)
+			return newScalar("!!bool", "true"), ""
 		case "false", "no", "off":
-			into.SetBool(false)
-		default:
-			return fmt.Sprintf("true or false (or yes, no, on, off), not %.40q", text)
+			return newScalar("!!bool", "false"), ""
 		}
-	case into.CanInt():
+		return nil, fmt.Sprintf("true or false (or yes, no, on, off), not %.40q", text)
+	case zero.CanInt():
 		n, ok := parseInteger(text)
-		if !ok || into.OverflowInt(n) {
-			return fmt.Sprintf("a whole number without a unit, not %.40q", text)
+		if !ok || zero.OverflowInt(n) {
+			return nil, fmt.Sprintf("a whole number without a unit, not %.40q", text)
 		}
-		into.SetInt(n)
+		return newScalar("!!int", strconv.FormatInt(n, 10)), ""
 	default:
-		return "left out: this program cannot read it from a file"
+		return nil, "left out: this program cannot read it from a file"
 	}
-	return ""
 }
 
 // parseInteger reads integers as YAML 1.2 does: a leading zero does not mean octal, 0o does. 30.0 and 1e3 are whole

@@ -5,23 +5,41 @@ import (
 	"fmt"
 	"io"
 	"reflect"
-	"strconv"
+	"regexp"
 	"strings"
 
-	"github.com/goccy/go-yaml"
-	"github.com/goccy/go-yaml/ast"
-	"github.com/goccy/go-yaml/parser"
-	"github.com/goccy/go-yaml/token"
+	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v4/plugin/loaderlimits"
 )
 
 // DecodeYAML strictly decodes a configuration file into a pointer: an unknown key is an error, and a key without
-// a value keeps its default. No other text is ignored, except comments: see reconcile.go.
+// a value keeps its default. No other text is ignored, except comments.
 //
-// Errors include the position as [line:column]. If a look-alike character is the
-// cause, they name it and its replacement. io.EOF means that the file has only comments or a null. Time and
-// memory are bounded for any input: see limits.go.
+// Errors include the position as [line:column]. If a look-alike character is the cause, they name it and its
+// replacement. They quote a value only if its key takes a number, a duration or a boolean, so never a password.
+// io.EOF means that the file has only comments or a null.
 func DecodeYAML(raw []byte, into any) error {
-	return decoder{lines: Lines{}, usage: newUsage()}.decodeFile(raw, into, shape{maxValues, maxDepth})
+	return newNormalizer(into).decode(raw, into, limits{maxValues, maxDepth})
+}
+
+// DecodeKnownKeys reads what it can from a file that is invalid, of another release or of another program. It ignores
+// unknown keys and tags, and the last of duplicate keys wins. Every mapping within an interface is a map[string]any.
+func DecodeKnownKeys(raw []byte, into any) error {
+	root, err := parse(decodeLines(raw), maxDepth)
+	if err != nil {
+		return err
+	}
+	for node := range allNodes(root) {
+		if node.Tag == "!!timestamp" {
+			node.Tag = stringTag
+		}
+		for key := range allEntries(node) {
+			if key = followAlias(key); key.Tag != mergeTag {
+				key.Tag = stringTag
+			}
+		}
+	}
+	return root.Load(into, yaml.WithUniqueKeys(false))
 }
 
 // Lines maps the keys and list items of a file, such as pairs[2].name, to their line numbers.
@@ -48,141 +66,99 @@ func DecodeInventory(name string, raw []byte, into any) (Inventory, error) {
 	locate := func(at positionError) string {
 		return fmt.Sprintf("%s:%d:%d: %s", name, at.line, at.column, strings.ReplaceAll(at.what, "\n", "; "))
 	}
-	d := decoder{lines: Lines{}, usage: newUsage(), allowsSections: true}
-	err := d.decodeFile(raw, into, shape{maxInventoryValues, maxInventoryDepth})
+	n := newNormalizer(into)
+	n.allowsSections = true
+	err := n.decode(raw, into, limits{maxInventoryValues, maxInventoryDepth})
 	if at, ok := errors.AsType[positionError](err); ok {
 		return Inventory{}, errors.New(locate(at))
 	}
 	if err != nil {
 		return Inventory{}, fmt.Errorf("%s: %w", name, err)
 	}
-	result := Inventory{Lines: d.lines}
-	for _, at := range d.usage.listIneffective() {
+	result := Inventory{Lines: n.lines}
+	for _, at := range n.listIneffective() {
 		result.Warnings = append(result.Warnings, locate(at))
 	}
 	return result, nil
 }
 
-func (d decoder) decodeFile(raw []byte, into any, limit shape) error {
-	plain := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(Decode(raw)))
-	if err := checkText(plain); err != nil {
-		return err
-	}
-	text := newSourceText(plain)
-	if err := checkTokens(text.tokens, limit); err != nil {
-		return err
-	}
-	if err := text.checkLookalikes(); err != nil {
-		return err
-	}
-	body, err := text.parse()
+func (n *normalizer) decode(raw []byte, into any, limit limits) error {
+	text := decodeLines(raw)
+	root, err := parse(text, limit.depth)
 	if err != nil {
 		return err
 	}
-	aliases, err := resolveAliases(body, limit)
-	if err != nil {
+	c := checker{text: text, maxValues: limit.values}
+	if err := c.check(root, "the file"); err != nil {
 		return err
 	}
-	d.aliases = aliases
-	d.root = reflect.TypeOf(into)
-	err = d.decode(body, reflect.ValueOf(into).Elem(), "")
+	root, err = n.normalize(root, reflect.TypeOf(into), "")
 	if at, ok := errors.AsType[positionError](err); ok {
-		if bad := text.explainError(at.line, false); bad != nil {
-			return bad
-		}
+		return explainError(text, at, at.line)
 	}
 	if err != nil {
 		return err
 	}
-	return d.usage.checkSections()
+	if err := n.checkSections(); err != nil {
+		return err
+	}
+	// The keys are unique by now, and the library's check would take quadratic time.
+	return root.Load(into, yaml.WithKnownFields(), yaml.WithUniqueKeys(false))
 }
 
-// withoutEmptyDocuments removes comments, and each --- that another one follows. The parser would stop at such a pair.
-func withoutEmptyDocuments(tokens token.Tokens) (kept token.Tokens) {
-	for _, one := range tokens {
-		isHeader := one.Type == token.DocumentHeaderType
-		switch {
-		case one.Type == token.CommentType:
-		case isHeader && len(kept) > 0 && kept[len(kept)-1].Type == token.DocumentHeaderType:
-			kept[len(kept)-1] = one
-		default:
-			kept = append(kept, one)
-		}
-	}
-	return kept
+// decodeLines returns a file as UTF-8 with LF line endings.
+func decodeLines(raw []byte) string {
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(Decode(raw)))
 }
 
-// parse returns the only document of the file, or io.EOF.
-func (t sourceText) parse() (ast.Node, error) {
-	file, err := parser.Parse(withoutEmptyDocuments(t.tokens), 0)
-	if syntax, ok := errors.AsType[yaml.Error](err); ok && syntax.GetToken() != nil {
-		if bad := t.explainError(syntax.GetToken().Position.Line, true); bad != nil {
-			return nil, bad
-		}
-		// The library's own text quotes the surrounding lines, which may be long or hold a password.
-		return nil, errorAt(syntax.GetToken(), "%s", shorten(syntax.GetMessage(), maxMessage))
+// versionDirective matches a leading %YAML 1.2. The library reads that version, but accepts only the number 1.1.
+var versionDirective = regexp.MustCompile(`\A((?:\s|#.*\n)*%YAML[ \t]+1\.)2`)
+
+// parse returns the only document of a file, or io.EOF. Empty documents do not count.
+func parse(text string, depthLimit int) (*yaml.Node, error) {
+	if err := checkSize(text); err != nil {
+		return nil, err
 	}
+	checkDepth := loaderlimits.DepthFunc(func(depth int, _ *yaml.DepthContext) error {
+		if depth > depthLimit {
+			return fmt.Errorf(limitFormat, depthLimit, "levels of nesting")
+		}
+		return nil
+	})
+	input := versionDirective.ReplaceAllString(maskUnreadable(text), "${1}1")
+	loader, err := yaml.NewLoader(strings.NewReader(input), yaml.WithPlugin(loaderlimits.New(checkDepth)))
 	if err != nil {
 		return nil, err
 	}
-	var body ast.Node
-	for _, doc := range file.Docs {
+	var root *yaml.Node
+	for {
+		var document yaml.Node
+		err := loader.Load(&document)
+		if syntax, ok := errors.AsType[*yaml.LoadError](err); ok {
+			return nil, describeSyntaxError(text, syntax)
+		}
 		switch {
-		case doc.Body == nil || doc.Body.Type() == ast.DirectiveType || doc.Body.Type() == ast.NullType:
-		case body != nil:
-			return nil, errorAt(doc.Body.GetToken(), "a second YAML document would be ignored: remove the --- above it")
-		default:
-			body = doc.Body
-		}
-	}
-	if err := reconcile(t.text, file.Docs); err != nil {
-		return nil, err
-	}
-	if body == nil {
-		return nil, io.EOF
-	}
-	return body, nil
-}
-
-// EncodeYAML encodes a configuration so that it decodes to the same value.
-func EncodeYAML(value any) (string, error) {
-	raw, err := yaml.MarshalWithOptions(value, yaml.CustomMarshaler(func(s string) ([]byte, error) {
-		if len(s) > maxMessage { // the library would tokenize it, whatever it holds
-			return []byte(strconv.QuoteToASCII(s)), nil
-		}
-		plain, err := yaml.Marshal(s)
-		if err != nil {
+		case errors.Is(err, io.EOF) && root != nil:
+			return root, nil
+		case err != nil:
 			return nil, err
+		case isNull(document.Content[0]):
+		case root != nil:
+			return nil, errorAt(document.Content[0], "a second YAML document would be ignored: remove the --- above it")
+		default:
+			root = document.Content[0]
 		}
-		if bad := newSourceText(string(plain)).checkLookalikes(); bad != nil {
-			plain = []byte(strconv.QuoteToASCII(s))
-		}
-		return plain, nil
-	}))
-	return string(raw), err
+	}
 }
 
-const (
-	maxMessage  = 600 // bytes of one problem
-	maxProblems = 20
-)
-
-// JoinProblems joins the problems of a configuration into one error that fits on a screen.
-func JoinProblems(problems []string) error {
-	var shown []string
-	for _, problem := range problems[:min(len(problems), maxProblems)] {
-		shown = append(shown, shorten(problem, maxMessage))
+func describeSyntaxError(text string, err *yaml.LoadError) error {
+	at := positionError{err.Mark.Line, err.Mark.Column, err.Message}
+	if err.Stage == yaml.ComposerStage { // The library's message quotes the alias, which may be a password.
+		at.what = "the alias has no anchor above it; if the * is text, put the value in quotes"
+		return at
 	}
-	if more := len(problems) - len(shown); more > 0 {
-		shown = append(shown, fmt.Sprintf("and %d more", more))
+	if err.ContextMsg != "" && err.ContextMark.Line != at.line {
+		at.what += fmt.Sprintf(" (%s that begins on line %d)", err.ContextMsg, err.ContextMark.Line)
 	}
-	return errors.New(strings.Join(shown, "; "))
-}
-
-// shorten removes the middle of a long text: a message names the key at its start and the remedy at its end.
-func shorten(text string, limit int) string {
-	if len(text) <= limit {
-		return text
-	}
-	return strings.ToValidUTF8(text[:limit/2]+"..."+text[len(text)-limit/2:], "")
+	return explainError(text, at, findPreviousLine(text, at.line))
 }

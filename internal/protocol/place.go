@@ -18,12 +18,6 @@ type Place map[string]PlaceName
 // PlaceName is a label value, exactly as typed: 04 and 1.10 are rack names, not numbers.
 type PlaceName string
 
-// UnmarshalYAML keeps the value exactly as written.
-func (n *PlaceName) UnmarshalYAML(raw []byte) error {
-	*n = PlaceName(strings.Trim(strings.TrimSpace(string(raw)), `"'`))
-	return nil
-}
-
 // Texts returns the labels as sorted KEY=VALUE strings, the form used in the API.
 func (p Place) Texts() []string {
 	texts := make([]string, 0, len(p))

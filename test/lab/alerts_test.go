@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/goccy/go-yaml"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/witnessd/witnessd/internal/identity"
 	"github.com/witnessd/witnessd/test/testenv"

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/goccy/go-yaml"
+	"github.com/witnessd/witnessd/internal/configfile"
 )
 
 func TestConfig(t *testing.T) {
@@ -18,7 +18,7 @@ rejoin:
   keep_diverged: false
 `
 	got := Default()
-	if err := yaml.UnmarshalWithOptions([]byte(text), &got, yaml.Strict()); err != nil {
+	if err := configfile.DecodeYAML([]byte(text), &got); err != nil {
 		t.Fatal(err)
 	}
 	want := Config{

@@ -17,8 +17,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/goccy/go-yaml"
-
 	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/configfile"
 )
@@ -33,7 +31,7 @@ const (
 )
 
 // errNotYAML replaces the parser's error, which quotes the file.
-var errNotYAML = errors.New("the configuration is not valid YAML")
+var errNotYAML = errors.New("the configuration is not valid YAML, or its aliases expand to too many values")
 
 // Machine is what a bundle collects without the witness.
 type Machine struct {
@@ -94,14 +92,19 @@ func (m Machine) newCollector(config string, command ...string) func(context.Con
 // filterConfig also drops the comments.
 func (m Machine) filterConfig(raw []byte) ([]byte, error) {
 	var doc map[string]any
-	if yaml.Unmarshal(raw, &doc) != nil {
+	if configfile.DecodeKnownKeys(raw, &doc) != nil {
 		return nil, errNotYAML
 	}
 	kept, err := m.Filter.filterDocument(m.Filter.config, "config", doc)
 	if err != nil {
 		return nil, err
 	}
-	return yaml.Marshal(kept)
+	return encodeYAML(kept)
+}
+
+func encodeYAML(value any) ([]byte, error) {
+	text, err := configfile.EncodeYAML(value)
+	return []byte(text), err
 }
 
 func filterUnit(raw []byte) (kept []byte, _ error) {
@@ -124,7 +127,7 @@ func (m Machine) newReportFilter(report string) func([]byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		return yaml.Marshal(kept)
+		return encodeYAML(kept)
 	}
 }
 
@@ -161,7 +164,7 @@ func (m Machine) readAgentConfig() (c agentConfig, _ error) {
 	if err != nil {
 		return c, explainUnreadable(m.AgentConfig, err)
 	}
-	if yaml.Unmarshal(raw, &c) != nil {
+	if configfile.DecodeKnownKeys(raw, &c) != nil {
 		return c, errNotYAML
 	}
 	return c, nil

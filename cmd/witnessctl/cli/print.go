@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/goccy/go-yaml"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/witnessd/witnessd/internal/configfile"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -31,11 +31,11 @@ func (r *runner) printResponse(m proto.Message, text func(view.View) string) err
 // printDocument prints a JSON document as indented JSON or as YAML.
 func (r *runner) printDocument(raw []byte) error {
 	if r.settings.Output == outputYAML {
-		text, err := yaml.JSONToYAML(raw)
+		text, err := configfile.ConvertJSON(raw)
 		if err != nil {
 			return fmt.Errorf("write YAML: %w", err)
 		}
-		return r.write(string(text))
+		return r.write(text)
 	}
 	var b bytes.Buffer
 	if err := json.Indent(&b, raw, "", "  "); err != nil {

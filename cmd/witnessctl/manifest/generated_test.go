@@ -239,7 +239,7 @@ func TestNothingIsDropped(t *testing.T) {
 
 		hr + "policy:\n    strict:":       "f:6:5: strict has no value",
 		hr + `policy: {prefer: ""}`:       "f:5: prefer must be",
-		hr + "settings: {a: !vault b}":    "the tag !vault is not supported",
+		hr + "settings: {a: !vault b}":    "f:5:17: a has a tag",
 		hr + "policy: {rto: !!null 1m}":   "would be ignored",
 		hr + "\n---\n# a\n---\npairs: []": "a second YAML document",
 	} {

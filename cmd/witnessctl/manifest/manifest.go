@@ -54,15 +54,15 @@ type document struct {
 
 // Pair is the wanted state of a pair. A nil list or map is not managed; any other, except Policy, is complete.
 type Pair struct {
-	Name           string                 `yaml:"name"`
-	Hosts          []string               `yaml:"hosts"` // HOST[=INSTANCE], in any order
-	InitialPrimary string                 `yaml:"initial_primary"`
-	Replicas       []replica              `yaml:"replicas"`
-	Labels         map[string]labelValues `yaml:"labels"`
-	Policy         policySection          `yaml:"policy"`
-	Settings       map[string]*string     `yaml:"settings"`
-	IgnoreSettings []string               `yaml:"ignore_settings"`
-	Rules          []string               `yaml:"pg_hba"`
+	Name           string                          `yaml:"name"`
+	Hosts          []string                        `yaml:"hosts"` // HOST[=INSTANCE], in any order
+	InitialPrimary string                          `yaml:"initial_primary"`
+	Replicas       []replica                       `yaml:"replicas"`
+	Labels         map[string]configfile.OneOrMore `yaml:"labels"` // a key may repeat
+	Policy         policySection                   `yaml:"policy"`
+	Settings       map[string]*string              `yaml:"settings"`
+	IgnoreSettings []string                        `yaml:"ignore_settings"`
+	Rules          []string                        `yaml:"pg_hba"`
 
 	source        source
 	defaultPolicy policySection
@@ -72,18 +72,6 @@ type replica struct {
 	Host  string         `yaml:"host"` // HOST[=INSTANCE]
 	Spare *bool          `yaml:"spare"`
 	Delay *time.Duration `yaml:"delay"`
-}
-
-// labelValues is one value or a list, because a pair may have several labels with one key.
-type labelValues []string
-
-// UnmarshalYAML accepts both forms.
-func (v *labelValues) UnmarshalYAML(decode func(any) error) error {
-	*v = make(labelValues, 1)
-	if decode(&(*v)[0]) == nil {
-		return nil
-	}
-	return decode((*[]string)(v))
 }
 
 // source is a section of a file.

@@ -9,8 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/goccy/go-yaml"
-
+	"github.com/witnessd/witnessd/internal/configfile"
 	"github.com/witnessd/witnessd/internal/identity"
 	"github.com/witnessd/witnessd/internal/identity/authority"
 	"github.com/witnessd/witnessd/internal/sys/clock"
@@ -127,11 +126,11 @@ func writeIdentity(ca *authority.Authority, dir string, who identity.Identity, a
 }
 
 func writeConfig(dir string, config object) error {
-	text, err := yaml.Marshal(config)
+	text, err := configfile.EncodeYAML(config)
 	if err != nil {
 		return err
 	}
-	return writeFiles(dir, map[string][]byte{configFile: text})
+	return writeFiles(dir, map[string][]byte{configFile: []byte(text)})
 }
 
 func writeFiles(dir string, files map[string][]byte) error {

@@ -12,11 +12,10 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/goccy/go-yaml"
-
 	"github.com/witnessd/witnessd/agent/engine/dbuser"
 	"github.com/witnessd/witnessd/agent/engine/postgres/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/process"
+	"github.com/witnessd/witnessd/internal/configfile"
 )
 
 // command is a process that may be a manager's daemon.
@@ -143,7 +142,7 @@ func parsePatroniDataDir(text []byte) string {
 			DataDir string `yaml:"data_dir"`
 		} `yaml:"postgresql"`
 	}
-	if yaml.Unmarshal(text, &config) != nil {
+	if configfile.DecodeKnownKeys(text, &config) != nil {
 		return ""
 	}
 	return config.PostgreSQL.DataDir

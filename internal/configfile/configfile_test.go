@@ -90,7 +90,7 @@ func TestMistyped(t *testing.T) {
 		"a word for a boolean":     {"join: ja\n", "join must be true or false"},
 		"unknown key":              {"hots: a\n", `[1:1] unknown field "hots"`},
 		"error on another line":    {"host: now\u00a0!\nhots: b\n", `[2:1] unknown field "hots"`},
-		"unrelated error":          {"host: it’s – a\nnodes: [\n", "']' not found"},
+		"unrelated error":          {"host: it’s – a\nnodes: [\n", "did not find expected node content"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := configfile.DecodeYAML([]byte(c.text), &settings{})

@@ -1,19 +1,20 @@
 // Package configfile reads the files that people write: configuration, certificates, passwords and tokens, in whatever
 // form Notepad, PowerShell or a web page has left them.
 //
-// YAML is decoded here, on top of the library's parser, so that a key's type decides how its value is read, at a
-// bounded cost.
+// go.yaml.in/yaml parses YAML and fills the Go values. Between the two steps, this package refuses what the library
+// would drop or misread (check.go), and lets a key's type decide how its value is read (normalize.go).
 package configfile
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // MaxSize is the size limit of a file, in bytes. It keeps a log or disk image named by mistake out of memory.
@@ -52,24 +53,7 @@ func ReadAtMost(path string, limit int64) ([]byte, error) {
 // Decode returns text as UTF-8 without a byte-order mark (BOM). It detects UTF-16 by its BOM, and returns text
 // without a BOM unchanged.
 func Decode(raw []byte) []byte {
-	var order binary.ByteOrder
-	switch {
-	case bytes.HasPrefix(raw, []byte{0xff, 0xfe}):
-		order = binary.LittleEndian
-	case bytes.HasPrefix(raw, []byte{0xfe, 0xff}):
-		order = binary.BigEndian
-	default:
-		return bytes.TrimPrefix(raw, []byte("\ufeff"))
-	}
-	raw = raw[2:]
-	var units []uint16
-	for ; len(raw) > 1; raw = raw[2:] {
-		units = append(units, order.Uint16(raw))
-	}
-	text := []byte(string(utf16.Decode(units)))
-	if len(raw) > 0 {
-		return append(text, 0xff) // truncated or appended to: emit invalid UTF-8, so that it is noticed
-	}
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), raw) // Broken UTF-16 gives U+FFFD, not an error.
 	return text
 }
 
@@ -79,7 +63,8 @@ func ReadSecret(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if !utf8.Valid(text) {
+	isTruncatedUTF16 := bytes.HasSuffix(text, []byte(string(utf8.RuneError)))
+	if !utf8.Valid(text) || isTruncatedUTF16 {
 		return "", fmt.Errorf("%s contains invalid UTF-8: save it as UTF-8", path)
 	}
 	return strings.TrimRight(string(text), "\r\n"), nil

@@ -25,28 +25,32 @@ type values struct {
 
 func TestValuesAreReadByTheirKeysType(t *testing.T) {
 	for text, want := range map[string]values{
-		"text: 007":                    {Text: "007"},
-		"text: 1.10":                   {Text: "1.10"},
-		"text: 0x1F":                   {Text: "0x1F"},
-		"text: 1e3":                    {Text: "1e3"},
-		"text: .inf":                   {Text: ".inf"},
-		"text: no":                     {Text: "no"},
-		"text: !!str 007":              {Text: "007"},
-		"text: !!binary aGk=":          {Text: "hi"},
-		"list: [007, off, 1_000]":      {List: []string{"007", "off", "1_000"}},
-		"map: {010: 0770, fsync: off}": {Map: map[string]string{"010": "0770", "fsync": "off"}},
-		"flag: yes":                    {Flag: true},
-		"flag: ON":                     {Flag: true},
-		`flag: "true"`:                 {Flag: true},
-		"days: 030":                    {Days: 30},
-		"days: 08":                     {Days: 8},
-		"days: 0x10":                   {Days: 16},
-		`days: "1_000"`:                {Days: 1000},
-		"days: 30.0":                   {Days: 30},
-		"timeout: 1m30s":               {Timeout: 90 * time.Second},
-		"timeout: 0":                   {},
-		"%YAML 1.2\n---\ndays: 1\n---": {Days: 1},
-		"text: &a 007\nlist: [*a]":     {Text: "007", List: []string{"007"}},
+		"text: 007":                         {Text: "007"},
+		"text: 1.10":                        {Text: "1.10"},
+		"text: 0x1F":                        {Text: "0x1F"},
+		"text: 1e3":                         {Text: "1e3"},
+		"text: .inf":                        {Text: ".inf"},
+		"text: no":                          {Text: "no"},
+		"text: !!str 007":                   {Text: "007"},
+		"text: !!binary aGk=":               {Text: "hi"},
+		"list: [007, off, 1_000]":           {List: []string{"007", "off", "1_000"}},
+		"map: {010: 0770, fsync: off}":      {Map: map[string]string{"010": "0770", "fsync": "off"}},
+		"flag: yes":                         {Flag: true},
+		"flag: ON":                          {Flag: true},
+		`flag: "true"`:                      {Flag: true},
+		"list: [a, ~, b]":                   {List: []string{"a", "", "b"}},
+		"items: [~]":                        {Items: []values{{}}},
+		"map: {a: }":                        {Map: map[string]string{"a": ""}},
+		"items: [{text: &a 030, days: *a}]": {Items: []values{{Text: "030", Days: 30}}},
+		"days: 030":                         {Days: 30},
+		"days: 08":                          {Days: 8},
+		"days: 0x10":                        {Days: 16},
+		`days: "1_000"`:                     {Days: 1000},
+		"days: 30.0":                        {Days: 30},
+		"timeout: 1m30s":                    {Timeout: 90 * time.Second},
+		"timeout: 0":                        {},
+		"%YAML 1.2\n---\ndays: 1\n---":      {Days: 1},
+		"text: &a 007\nlist: [*a]":          {Text: "007", List: []string{"007"}},
 		"items:\n- &a {text: a, days: 1}\n- days: 2\n  <<: *a": {Items: []values{{Text: "a", Days: 1}, {Text: "a", Days: 2}}},
 	} {
 		var got values
@@ -71,6 +75,10 @@ func TestErrorsNameLineKeyAndRemedy(t *testing.T) {
 		"timeout: 200 ms":            "write 200ms",
 		"timeout: 2d":                "write 48h",
 		"timeout: soon":              "write 30s, for example",
+		"flag: y":                    "[1:7] flag must be true or false",
+		"text: a\ntext: b":           `[2:1] key "text" is already defined`,
+		"text: !include a":           "[1:7] text has a tag",
+		"text: 'a\u2028b'":           "[1:9] an invisible character (U+2028): remove it, or type the line again (in text)",
 		"flag: perhaps":              "[1:7] flag must be true or false",
 		"days: 1.5":                  "[1:7] days must be a whole number",
 		"days: 99999999999999999999": "[1:7] days must be a whole number",
@@ -79,13 +87,32 @@ func TestErrorsNameLineKeyAndRemedy(t *testing.T) {
 		"map: a":                     "[1:6] map must be keys with values",
 		"a line of a log":            "[1:1] the file must be keys with values",
 		"7: a\ntext: b":              `[1:1] unknown field "7"`,
-		"list: [*.example]":          "[1:8] the alias *.example has no anchor",
-		"items: &a [*a]":             "the alias *a has no anchor",
+		"list: [*.example]":          "[1:8] the alias has no anchor",
+		"items: &a [*a]":             "with aliases expanded",
 		"text: a\n---\ntext: b":      "a second YAML document",
 	} {
 		if err := configfile.DecodeYAML([]byte(text), &values{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
+	}
+}
+
+func TestErrorsQuoteNoPassword(t *testing.T) {
+	for _, value := range []string{
+		"*s3cret", "!s3cret", "!s3cret x", "!!null s3cret", "!!binary s3cret", "[s3cret]", "{s3cret}", "@s3cret", "'s3cret",
+		`"s3cret\q"`, "“s3cret”", "s3cret\xe9", "s3cret: x", "|s3cret", "%s3cret",
+	} {
+		err := configfile.DecodeYAML([]byte("map:\n  password: "+value), &values{})
+		if err == nil || strings.Contains(err.Error(), "s3cret") || !strings.HasPrefix(err.Error(), "[2:") {
+			t.Errorf("%q: got %v, want an error on line 2 without the value", value, err)
+		}
+	}
+}
+
+func TestKeyWithoutValueKeepsDefaultList(t *testing.T) {
+	got := values{List: []string{"a"}}
+	if err := configfile.DecodeYAML([]byte("list:"), &got); err != nil || len(got.List) != 1 {
+		t.Errorf("got %+v, %v", got, err)
 	}
 }
 
@@ -102,22 +129,25 @@ func TestLimits(t *testing.T) {
 	repeat := strings.Repeat
 	for name, c := range map[string]struct{ text, want string }{
 		"size":                {repeat("# a comment of some length\n", 40_000), "1 MiB"},
-		"lines":               {repeat("#\n", 500_000), "50000 lines"},
+		"lines":               {repeat("#\n", 500_000), "EOF"},
 		"brackets":            {"list: " + repeat("[", 40_000), "16 levels"},
-		"a MiB of brackets":   {repeat("[", 1<<20), "punctuation"},
-		"behind a quote":      {"list: ['a\n#', " + repeat("[", 1_000_000), "punctuation"},
+		"a MiB of brackets":   {repeat("[", 1<<20), "16 levels"},
+		"behind a quote":      {"list: ['a\n#', " + repeat("[", 1_000_000), "16 levels"},
 		"dashes":              {repeat("- ", 40_000), "16 levels"},
 		"explicit keys":       {repeat("? ", 40_000), "16 levels"},
-		"keys on one line":    {repeat("a: ", 40_000), "16 levels"},
+		"keys on one line":    {repeat("a: ", 40_000), "[1:5] mapping values are not allowed"},
 		"keys":                {"map:\n" + repeatNumbered(20_000, "  k%d: %d\n"), "1000 keys"},
 		"keys in braces":      {"map: {" + repeatNumbered(20_000, "k%d: %d, ") + "}", "1000 keys"},
-		"long key":            {repeat("k", 500_000) + ": [" + repeat("a, ", 10_000) + "]", "128 bytes"},
-		"items":               {"list: [" + repeat("a,", 90_000) + "]", "20000 keys and values"},
+		"long key":            {repeat("k", 500_000) + ": [" + repeat("a, ", 10_000) + "]", "5000 items"},
+		"a MiB of items":      {"[" + repeat("a,", 500_000) + "]", "100000 commas"},
+		"directives":          {repeatNumbered(40_000, "%%TAG !%d! %d\n") + "---\ntext: a", "100 %TAG"},
+		"items":               {"list: [" + repeat("a,", 90_000) + "]", "5000 items"},
+		"values":              {"items:\n" + repeat("- list: [a, a, a]\n", 4000), "20000 keys and values"},
 		"long list":           {"items: [" + repeat("{},", 19_000) + "]", "5000 items"},
-		"reserved characters": {repeat("@ ", 500_000), "punctuation"},
-		"merge signs":         {repeat("<<", 500_000), "<< or tabs"},
-		"tabs":                {`text: "` + repeat("\t", 1_000_000) + `a"`, "<< or tabs"},
-		"tags":                {"text: " + repeat("!a ", 40_000), "1000 anchors"},
+		"reserved characters": {repeat("@ ", 500_000), "cannot start any token"},
+		"merge signs":         {repeat("<<", 500_000), "must be keys with values"},
+		"tabs":                {`text: "` + repeat("\t", 1_000_000) + `a"`, ""},
+		"tags":                {"text: " + repeat("!a ", 40_000), "[1:10]"},
 		"alias bomb": {
 			"x: &a0 [a, a]\n" + repeatNumbered(30, "k%[2]d: &a%[2]d [*a%[1]d, *a%[1]d]\n"), "values, with aliases expanded",
 		},

@@ -3,15 +3,17 @@ package health
 import (
 	"cmp"
 	"path"
+	"reflect"
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/prometheus/procfs"
 )
 
 // Cgroups are the directories whose I/O limits apply to a process: those of its cgroups and their ancestors.
 type Cgroups struct {
 	host       HostCounters
-	membership string
+	membership []procfs.Cgroup
 	io         hierarchy
 }
 
@@ -23,51 +25,42 @@ type hierarchy struct {
 // FindCgroups returns the cgroups of a process, or else those of the agent, with which a container's limits are shared.
 // It returns known if the process has not moved.
 func (h HostCounters) FindCgroups(pid int, known Cgroups) Cgroups {
-	var membership string
-	if pid != 0 {
-		membership = h.read("/proc/" + strconv.Itoa(pid) + "/cgroup")
+	membership := readProcess(h, pid, procfs.Proc.Cgroups)
+	if len(membership) == 0 {
+		membership = readProcess(h, 0, procfs.Proc.Cgroups)
 	}
-	if membership == "" {
-		membership = h.read("/proc/self/cgroup")
-	}
-	if membership == known.membership {
+	if reflect.DeepEqual(membership, known.membership) {
 		return known
 	}
-	return Cgroups{h, membership, findHierarchy(membership, h.read("/proc/self/mountinfo"))}
+	return Cgroups{h, membership, findHierarchy(membership, readProcess(h, 0, procfs.Proc.MountInfo))}
 }
 
 // findHierarchy prefers the I/O controller of cgroup v1, which is then missing from the unified hierarchy.
-func findHierarchy(membership, mounts string) (found hierarchy) {
+func findHierarchy(membership []procfs.Cgroup, mounts []*procfs.MountInfo) (found hierarchy) {
 	const controller = "blkio"
 	var group string
-	for line := range strings.Lines(membership) {
-		switch parts := strings.SplitN(strings.TrimSpace(line), ":", 3); {
-		case len(parts) < 3:
-		case slices.Contains(strings.Split(parts[1], ","), controller):
-			group = parts[2]
+	for _, c := range membership {
+		switch {
+		case slices.Contains(c.Controllers, controller):
+			group = c.Path
 			found.isV1 = true
-		case parts[1] == "" && !found.isV1:
-			group = parts[2]
+		case len(c.Controllers) == 0 && !found.isV1:
+			group = c.Path
 		}
 	}
-	for line := range strings.Lines(mounts) {
-		before, after, _ := strings.Cut(line, " - ")
-		mount := strings.Fields(before)
-		fs := strings.Fields(after)
-		if len(mount) < 5 || len(fs) < 3 {
-			continue
-		}
-		isV1 := fs[0] == "cgroup" && slices.Contains(strings.Split(fs[2], ","), controller)
-		isMatch := (found.isV1 && isV1) || (!found.isV1 && fs[0] == "cgroup2")
+	for _, mount := range mounts {
+		_, hasController := mount.SuperOptions[controller]
+		isV1 := mount.FSType == "cgroup" && hasController
+		isMatch := (found.isV1 && isV1) || (!found.isV1 && mount.FSType == "cgroup2")
 		// A container may have only a subtree mounted.
-		below, isVisible := strings.CutPrefix(group+"/", strings.TrimSuffix(mount[3], "/")+"/")
+		below, isVisible := strings.CutPrefix(group+"/", strings.TrimSuffix(mount.Root, "/")+"/")
 		if !isMatch || !isVisible {
 			continue
 		}
 		for dir := path.Clean("/" + below); dir != "/"; dir = path.Dir(dir) {
-			found.dirs = append(found.dirs, mount[4]+dir)
+			found.dirs = append(found.dirs, mount.MountPoint+dir)
 		}
-		found.dirs = append(found.dirs, mount[4])
+		found.dirs = append(found.dirs, mount.MountPoint)
 		break
 	}
 	return found

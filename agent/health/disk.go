@@ -1,10 +1,14 @@
 package health
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
@@ -108,23 +112,22 @@ func (m *Meter) ReadShared() (shared []hosthealth.Work) {
 		}
 		return shared
 	}
-	const firstCounter, received, sent = 3, 0, 8
+	const firstCounter = 3
 	for line := range strings.Lines(m.host.read("/proc/diskstats")) {
 		if fields := strings.Fields(line); len(fields) > firstCounter {
 			shared = append(shared, parseDiskStat(fields[firstCounter:]).Work)
 		}
 	}
-	for line := range strings.Lines(m.host.read("/proc/self/net/dev")) {
-		if _, counters, ok := strings.Cut(line, ":"); ok {
-			fields := strings.Fields(counters)
-			bytes := numberAt(fields, received) + numberAt(fields, sent)
-			shared = append(shared, hosthealth.Work{Requests: bytes / (1 << 20), Bytes: bytes})
-		}
+	interfaces := readProcess(m.host, 0, procfs.Proc.NetDev)
+	for _, name := range slices.Sorted(maps.Keys(interfaces)) { // Readings are compared by position.
+		bytes := interfaces[name].RxBytes + interfaces[name].TxBytes
+		shared = append(shared, hosthealth.Work{Requests: bytes / (1 << 20), Bytes: bytes})
 	}
 	return shared
 }
 
-// parseDiskStat reads the fields that the kernel's Documentation/block/stat.rst describes.
+// parseDiskStat reads the fields that the kernel's Documentation/block/stat.rst describes. procfs cannot read them
+// from an open file, or by device number.
 func parseDiskStat(fields []string) hosthealth.DiskReading {
 	const (
 		reads, readSectors, readTicks, writes, writeSectors, writeTicks = 0, 2, 3, 4, 6, 7

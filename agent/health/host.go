@@ -1,10 +1,13 @@
 package health
 
 import (
+	"math"
 	"os"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
@@ -26,16 +29,6 @@ func parseNumber(text string) uint64 {
 	return n
 }
 
-// findFields returns the words that follow key on the first line that begins with it.
-func findFields(text, key string) []string {
-	for line := range strings.Lines(text) {
-		if rest, ok := strings.CutPrefix(line, key+" "); ok {
-			return strings.Fields(rest)
-		}
-	}
-	return nil
-}
-
 // numberAt returns a field as a number, or 0 if the kernel is too old to have it.
 func numberAt(fields []string, i int) uint64 {
 	if i >= len(fields) {
@@ -44,25 +37,60 @@ func numberAt(fields []string, i int) uint64 {
 	return parseNumber(fields[i])
 }
 
-// ReadCPUTime returns how the CPUs have spent their time since the boot.
-func (h HostCounters) ReadCPUTime() hosthealth.CPUTime {
-	return parseCPUTime(findFields(h.read("/proc/stat"), "cpu"))
+// openProcess returns a process, or the agent if pid is 0.
+func (h HostCounters) openProcess(pid int) (procfs.Proc, error) {
+	fs, err := procfs.NewFS(h.Root + "/proc")
+	switch {
+	case err != nil:
+		return procfs.Proc{}, err
+	case pid == 0:
+		return fs.Self()
+	default:
+		return fs.Proc(pid)
+	}
 }
 
-func parseCPUTime(fields []string) hosthealth.CPUTime {
-	const user, nice, system, idle, ioWait, irq, softIRQ, steal = 0, 1, 2, 3, 4, 5, 6, 7
-	sum := func(columns ...int) (total time.Duration) {
-		for _, i := range columns {
-			total += time.Duration(numberAt(fields, i)) * 10 * time.Millisecond
-		}
-		return total
+// readProcess calls a method of [procfs.Proc]. It returns the zero value, which is no evidence, after an error.
+func readProcess[T any](h HostCounters, pid int, read func(procfs.Proc) (T, error)) (zero T) {
+	p, err := h.openProcess(pid)
+	if err != nil {
+		return zero
 	}
-	return hosthealth.CPUTime{Used: sum(user, nice, system, irq, softIRQ), Stolen: sum(steal), Idle: sum(idle, ioWait)}
+	value, err := read(p)
+	if err != nil {
+		return zero
+	}
+	return value
+}
+
+// readStat returns /proc/stat, or the zero value if it is unreadable.
+func (h HostCounters) readStat() (stat procfs.Stat) {
+	if fs, err := procfs.NewFS(h.Root + "/proc"); err == nil {
+		stat, _ = fs.Stat()
+	}
+	return stat
+}
+
+// ReadCPUTime returns how the CPUs have spent their time since the boot.
+func (h HostCounters) ReadCPUTime() hosthealth.CPUTime {
+	c := h.readStat().CPUTotal
+	return hosthealth.CPUTime{
+		Used:   fromSeconds(c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ),
+		Stolen: fromSeconds(c.Steal),
+		Idle:   fromSeconds(c.Idle + c.Iowait),
+	}
+}
+
+// fromSeconds converts by way of an integer. The sum over many CPUs can overflow a duration, and only an integer wraps
+// around so that the difference of two readings stays right.
+func fromSeconds(seconds float64) time.Duration {
+	return time.Duration(math.Round(seconds*1000)) * time.Millisecond
 }
 
 // CountRetransmissions returns how many TCP segments the host has sent again since the boot.
 func (h HostCounters) CountRetransmissions() uint64 {
-	const retransSegs = 11
-	_, values, _ := strings.Cut(h.read("/proc/self/net/snmp"), "RetransSegs") // The values are on the next line.
-	return numberAt(findFields(values, "Tcp:"), retransSegs)
+	if count := readProcess(h, 0, procfs.Proc.Snmp).RetransSegs; count != nil {
+		return uint64(*count)
+	}
+	return 0
 }

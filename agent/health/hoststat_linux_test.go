@@ -1,6 +1,7 @@
 package health
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -19,6 +20,10 @@ import (
 func makeHost(t *testing.T, files map[string]string) HostCounters {
 	t.Helper()
 	h := HostCounters{Root: t.TempDir()}
+	// The agent is process 1. As in the kernel, the link is relative.
+	if err := errors.Join(os.MkdirAll(h.Root+"/proc/1", 0o700), os.Symlink("1", h.Root+"/proc/self")); err != nil {
+		t.Fatal(err)
+	}
 	for name, text := range files {
 		err := os.MkdirAll(filepath.Dir(h.Root+name), 0o700)
 		if target, isLink := strings.CutPrefix(text, "->"); isLink && err == nil {
@@ -73,6 +78,18 @@ func TestPartitionOfUncountedDisk(t *testing.T) {
 	defer m.Close()
 	if m.HasCounters() {
 		t.Error("counters that never move are used")
+	}
+}
+
+func TestSharedCountersWithoutBlockDevice(t *testing.T) {
+	const counters = " 0 0 0 0 0 0 0"
+	m := makeHost(t, map[string]string{
+		"/proc/diskstats":    "8 0 sda 100 0 2 0 0 0 0 0 0 0 0\n",
+		"/proc/self/net/dev": "Inter-|\n face |\n  lo: 1" + counters + " 2" + counters + "\neth0:2097152" + counters + " 5" + counters + "\n",
+	}).OpenMeter(DiskCounters{Number: "0:99"})
+	want := []hosthealth.Work{{Requests: 100, Bytes: 1024}, {Requests: 2, Bytes: 2097157}, {Bytes: 3}}
+	if got := m.ReadShared(); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

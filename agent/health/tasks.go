@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
 
@@ -100,7 +102,8 @@ func (h HostCounters) listTasks(pid int) (names []string) {
 	return names
 }
 
-// readTaskTimes leaves out the tasks that have exited.
+// readTaskTimes leaves out the tasks that have exited. There may be thousands, and procfs would add a system call and a
+// regular expression for each.
 func (h HostCounters) readTaskTimes(names []string) taskTimes {
 	times := make(taskTimes, len(names))
 	for _, name := range names {
@@ -113,27 +116,17 @@ func (h HostCounters) readTaskTimes(names []string) taskTimes {
 
 // readIdleTime returns the mean idle time, since the boot, of the CPUs that a process may use; 0: unknown.
 func (h HostCounters) readIdleTime(pid int) time.Duration {
-	_, rest, _ := strings.Cut(h.read("/proc/"+strconv.Itoa(pid)+"/status"), "Cpus_allowed_list:")
-	allowed, _, _ := strings.Cut(rest, "\n")
+	if pid == 0 {
+		return 0
+	}
+	cpus := h.readStat().CPU
 	var idle float64 // in seconds: the nanoseconds of many CPUs can overflow
 	var count int
-	for line := range strings.Lines(h.read("/proc/stat")) {
-		name, counters, _ := strings.Cut(line, " ")
-		if cpu, ok := strings.CutPrefix(name, "cpu"); ok && cpu != "" && isListed(parseNumber(cpu), allowed) {
-			idle += parseCPUTime(strings.Fields(counters)).Idle.Seconds()
+	for _, allowed := range readProcess(h, pid, procfs.Proc.NewStatus).CpusAllowedList {
+		if cpu, isOnline := cpus[int64(allowed)]; isOnline {
+			idle += cpu.Idle + cpu.Iowait
 			count++
 		}
 	}
-	return time.Duration(idle / float64(max(count, 1)) * float64(time.Second))
-}
-
-// isListed reports whether a list such as "0-3,8" has a CPU.
-func isListed(cpu uint64, list string) bool {
-	for span := range strings.SplitSeq(list, ",") {
-		first, last, _ := strings.Cut(span, "-")
-		if from := parseNumber(first); span != "" && from <= cpu && cpu <= max(from, parseNumber(last)) {
-			return true
-		}
-	}
-	return false
+	return fromSeconds(idle / float64(max(count, 1)))
 }

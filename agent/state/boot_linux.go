@@ -1,7 +1,6 @@
 package state
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/internal/sys/clock"
@@ -51,7 +51,7 @@ func identifyPIDNamespace() (string, error) {
 	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
 		return "", errors.New("/proc belongs to another PID namespace; mount the container's own")
 	}
-	started, err := readStartTime("1")
+	started, err := readStartTime(1)
 	if err != nil {
 		return "", fmt.Errorf("read the start time of PID 1: %w; mount /proc without hidepid", err)
 	}
@@ -105,13 +105,13 @@ func bootIsOlderThan(age time.Duration) bool {
 	}
 	own, _ := os.Readlink("/proc/self/ns/net")
 	since := clock.Boot[time.Duration]() - age
-	entries, _ := os.ReadDir("/proc")
-	for _, entry := range entries {
-		network, _ := os.Readlink("/proc/" + entry.Name() + "/ns/net")
+	processes, _ := procfs.AllProcs()
+	for _, p := range processes {
+		network, _ := os.Readlink("/proc/" + strconv.Itoa(p.PID) + "/ns/net")
 		if network != own {
 			continue
 		}
-		if started, err := readStartTime(entry.Name()); err == nil && started+clockTick < since {
+		if started, err := readStartTime(p.PID); err == nil && started+clockTick < since {
 			return true
 		}
 	}
@@ -120,16 +120,11 @@ func bootIsOlderThan(age time.Duration) bool {
 
 // readStartTime returns when a process started, on the boot-time clock. An exec, as by systemctl daemon-reexec, does
 // not change that.
-func readStartTime(pid string) (time.Duration, error) {
-	const startTimeField = 19 // after the parenthesized name, which may itself contain spaces and parentheses
-	raw, err := os.ReadFile("/proc/" + pid + "/stat")
+func readStartTime(pid int) (time.Duration, error) {
+	p, err := procfs.NewProc(pid)
 	if err != nil {
 		return 0, err
 	}
-	fields := strings.Fields(string(raw[bytes.LastIndexByte(raw, ')')+1:]))
-	if len(fields) <= startTimeField {
-		return 0, fmt.Errorf("process %s has no start time", pid)
-	}
-	ticks, err := strconv.ParseInt(fields[startTimeField], 10, 64)
-	return time.Duration(ticks) * clockTick, err
+	stat, err := p.Stat()
+	return time.Duration(stat.Starttime) * clockTick, err
 }

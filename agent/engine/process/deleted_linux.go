@@ -21,6 +21,7 @@ func DeletedFiles(pid int) ([]string, error) {
 	return parseDeleted(string(maps)), nil
 }
 
+// parseDeleted reads /proc/PID/maps. procfs would collapse the spaces in a path.
 func parseDeleted(maps string) []string {
 	var files []string
 	for line := range strings.Lines(maps) {

@@ -13,7 +13,8 @@ import (
 )
 
 // Listeners returns the addresses on which a process accepts TCP connections. If they cannot be read, it returns the
-// unspecified address, so that a fence covers all.
+// unspecified address, so that a fence covers all. procfs would skip an unreadable descriptor, and reverse the
+// addresses of a big-endian machine.
 func Listeners(pid int) (addresses []netip.Addr) {
 	proc := "/proc/" + strconv.Itoa(pid)
 	all := []netip.Addr{netip.IPv6Unspecified()}

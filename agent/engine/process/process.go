@@ -39,26 +39,18 @@ func (p Process) Suspended() bool { return p.State == 'T' || p.State == 't' }
 // Uninterruptible is true for a process that not even SIGKILL wakes, usually because it waits for a disk.
 func (p Process) Uninterruptible() bool { return p.State == 'D' }
 
-// readStat returns the fields of /proc/PID/stat behind the program's name.
-func readStat(pid int) ([]string, error) {
+// Read parses /proc/PID/stat. The fence calls it for each of a server's processes, and procfs takes about half as
+// long again, because it scans all fields.
+func Read(pid int) (Process, error) {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
-		return nil, err
+		return Process{}, err
 	}
 	// The parenthesized name may itself contain spaces and parentheses.
-	_, rest, ok := bytes.Cut(text[max(bytes.LastIndexByte(text, ')'), 0):], []byte(") "))
+	_, rest, ok := bytes.CutLast(text, []byte(") "))
 	fields := strings.Fields(string(rest))
 	if !ok || len(fields) < 20 {
-		return nil, fmt.Errorf("process %d: cannot read its status %q", pid, text)
-	}
-	return fields, nil
-}
-
-// Read parses /proc/PID/stat.
-func Read(pid int) (Process, error) {
-	fields, err := readStat(pid)
-	if err != nil {
-		return Process{}, err
+		return Process{}, fmt.Errorf("process %d: cannot read its status %q", pid, text)
 	}
 	parent, errParent := strconv.Atoi(fields[1])
 	started, errStarted := strconv.ParseUint(fields[19], 10, 64)

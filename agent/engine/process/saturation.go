@@ -106,7 +106,8 @@ func (a *Acceptor) Excuses(pid int, wait time.Duration) bool {
 	return a.excused <= hosthealth.ComputingTimeout
 }
 
-// ReadMainThread returns the state of a process's main thread, and how often it has gone to sleep.
+// ReadMainThread returns the state of a process's main thread, and how often it has gone to sleep. procfs does not
+// read the state from this file.
 func ReadMainThread(pid int) (state string, sleeps uint64) {
 	text, _ := os.ReadFile(taskPath(pid, strconv.Itoa(pid), "status")) // Unreadable: the thread seems never to run.
 	for line := range strings.Lines(string(text)) {

@@ -1,7 +1,6 @@
 package container
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,9 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/config"
@@ -140,19 +139,16 @@ func (d database) findServer() int {
 	if err != nil {
 		return 0
 	}
-	name := []byte("(" + d.image.serverCommand("")[0] + ") ")
+	name := d.image.serverCommand("")[0]
 	parents := map[int]int{}
-	processes, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.
-	for _, path := range processes {
-		stat, _ := os.ReadFile(path + "/stat") // It is empty if the process has exited.
-		_, rest, _ := bytes.Cut(stat, name)
-		fields := strings.Fields(string(rest))
-		if len(fields) < 2 {
+	processes, _ := procfs.AllProcs() // Without /proc, no server is found.
+	for _, p := range processes {
+		stat, err := p.Stat()
+		if err != nil || stat.Comm != name {
 			continue
 		}
-		if cwd, err := os.Stat(path + "/cwd"); err == nil && os.SameFile(cwd, dir) {
-			pid, _ := strconv.Atoi(filepath.Base(path))
-			parents[pid], _ = strconv.Atoi(fields[1])
+		if cwd, err := os.Stat("/proc/" + strconv.Itoa(p.PID) + "/cwd"); err == nil && os.SameFile(cwd, dir) {
+			parents[p.PID] = stat.PPID
 		}
 	}
 	for pid, parent := range parents {

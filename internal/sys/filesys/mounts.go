@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// MountPoints returns the mount points of all mounted file systems.
+// MountPoints returns the mount points of all mounted file systems. A database does not start without them, and procfs
+// gives up the whole table for one mount whose source is "-" or whose line exceeds 64 KiB.
 func MountPoints() ([]string, error) {
 	text, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {

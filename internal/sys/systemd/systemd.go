@@ -8,8 +8,9 @@ import (
 	"os"
 	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/prometheus/procfs"
 )
 
 // This file distinguishes a host shutdown from an agent restart, sets the stop order of the agent's unit,
@@ -69,24 +70,27 @@ func (m Manager) ShuttingDown(ctx context.Context) (bool, error) {
 
 // UnitOf returns the unit that a process runs in.
 func UnitOf(pid int) (string, error) {
-	groups, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cgroup")
+	var groups []procfs.Cgroup
+	p, err := procfs.NewProc(pid)
+	if err == nil {
+		groups, err = p.Cgroups()
+	}
 	if err != nil {
 		return "", fmt.Errorf("find the unit of process %d: %w", pid, err)
 	}
-	if unit := unitIn(string(groups)); unit != "" {
+	if unit := unitIn(groups); unit != "" {
 		return unit, nil
 	}
 	return "", fmt.Errorf("process %d is not in a systemd unit", pid)
 }
 
-// unitIn reads /proc/PID/cgroup. The unit is the first group below the slices; deeper groups are its own.
-func unitIn(groups string) string {
-	for line := range strings.Lines(groups) {
-		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(fields) != 3 || (fields[1] != "" && fields[1] != "name=systemd") {
+// unitIn returns the first group below the slices, which is the unit. Deeper groups are its own.
+func unitIn(groups []procfs.Cgroup) string {
+	for _, group := range groups {
+		if len(group.Controllers) > 0 && !slices.Contains(group.Controllers, "name=systemd") {
 			continue
 		}
-		for name := range strings.SplitSeq(fields[2], "/") {
+		for name := range strings.SplitSeq(group.Path, "/") {
 			if strings.HasSuffix(name, ".service") || strings.HasSuffix(name, ".scope") {
 				return name
 			}

@@ -6,20 +6,26 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/prometheus/procfs"
 )
 
 // test/platform/machine runs this package against the real systemd.
 
 func TestUnitIn(t *testing.T) {
-	for groups, want := range map[string]string{
-		"0::/system.slice/system-postgresql.slice/postgresql@15-main.service\n":                 "postgresql@15-main.service",
-		"0::/user.slice/user-0.slice/session-3.scope\n":                                         "session-3.scope",
-		"0::/user.slice/user-26.slice/user@26.service/app.slice/db.service\n":                   "user@26.service",
-		"3:cpu:/system.slice/other.service\n1:name=systemd:/system.slice/mariadb.service\n0::/": "mariadb.service",
-		"0::/\n": "",
+	for want, groups := range map[string][]procfs.Cgroup{
+		"postgresql@15-main.service": {{Path: "/system.slice/system-postgresql.slice/postgresql@15-main.service"}},
+		"session-3.scope":            {{Path: "/user.slice/user-0.slice/session-3.scope"}},
+		"user@26.service":            {{Path: "/user.slice/user-26.slice/user@26.service/app.slice/db.service"}},
+		"mariadb.service": {
+			{Controllers: []string{"cpu"}, Path: "/system.slice/other.service"},
+			{Controllers: []string{"name=systemd"}, Path: "/system.slice/mariadb.service"},
+			{Path: "/"},
+		},
+		"": {{Path: "/"}},
 	} {
 		if got := unitIn(groups); got != want {
-			t.Errorf("%q: got %q, want %q", groups, got, want)
+			t.Errorf("%v: got %q, want %q", groups, got, want)
 		}
 	}
 }

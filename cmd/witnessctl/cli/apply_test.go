@@ -125,7 +125,7 @@ func TestDryRunAsksHosts(t *testing.T) {
 
 func TestDryRunWithoutHosts(t *testing.T) {
 	withHarness(t, func(c *harness) {
-		c.setPair(nodetest.Pair("sales")) // on nodes of an earlier release
+		c.setPair(nodetest.Pair("sales")) // the node does not check settings
 		c.expectApply("settings: {jit: x}", "--dry-run", exitDone, "settings unchecked: ", "(1 with unchecked settings)")
 		c.expectApply("settings: {jit: x}", "--dry-run -o json", exitDone, `"unchecked": [`)
 		c.expect("pair configure sales --set jit=x --dry-run", exitFailed)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/witnessd/witnessd/client"
@@ -69,11 +69,7 @@ Replicas restart before all that, one at a time. A replica that does not restart
 	return cmd
 }
 
-// A node accepts 64 KiB in a user's request.
-const maxListBytes = 63 << 10
-
-// restartPairs lets the witness select the pairs. A node of an earlier release sees an order without pairs and refuses
-// it; only then are the patterns expanded here. That also turns a pattern without a match into a usage error.
+// restartPairs lets the witness select the pairs. If the witness refuses because of the patterns, it is a usage error.
 func (r *runner) restartPairs(ctx context.Context, o *campaignOptions, patterns []string, pending bool) error {
 	o.order.Selector = &witnessv1.PairSelector{Patterns: patterns, RestartPending: pending}
 	_, err := r.runCampaign(ctx, o)
@@ -81,21 +77,11 @@ func (r *runner) restartPairs(ctx context.Context, o *campaignOptions, patterns 
 	if !ok || refusal.Reason != "BAD_REQUEST" || refusal.OutcomeUnknown {
 		return err
 	}
-	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
-	if err != nil {
-		return err
+	a, listErr := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
+	if listErr != nil {
+		return listErr
 	}
-	o.order.Pairs, err = matchPairs(a.GetPairs(), patterns, pending)
-	if err != nil {
-		return err
-	}
-	o.order.Selector = nil
-	if proto.Size(o.order) > maxListBytes {
-		refusal.Remedy += fmt.Sprintf("; %d pairs match, and nodes of earlier releases take about 1,700", len(o.order.Pairs))
-		return refusal
-	}
-	_, err = r.runCampaign(ctx, o)
-	return err
+	return cmp.Or(checkPatterns(a.GetPairs(), patterns, pending), err)
 }
 
 func (r *runner) fleetRun() *cobra.Command {
@@ -127,26 +113,25 @@ If the script fails on one host, it does not run on the rest.`,
 	return cmd
 }
 
-// matchPairs returns the ids of the pairs whose names match a pattern. With pending, it returns only those that need
-// a restart.
-func matchPairs(pairs []*witnessv1.Pair, patterns []string, pending bool) ([]string, error) {
-	var ids []string
+// checkPatterns returns a usage error if the patterns select no pair. With pending, only those that need a restart
+// count.
+func checkPatterns(pairs []*witnessv1.Pair, patterns []string, pending bool) error {
+	selected := false
 	for _, p := range pairs {
 		for _, pattern := range patterns {
 			fits, err := path.Match(pattern, p.GetName())
 			if err != nil {
-				return nil, cmdline.UsageErrorf("%q is not a valid pattern", pattern)
+				return cmdline.UsageErrorf("%q is not a valid pattern", pattern)
 			}
 			if fits && (!pending || waitsForRestart(p)) {
-				ids = append(ids, p.GetId())
-				break
+				selected = true
 			}
 		}
 	}
-	if len(ids) == 0 {
-		return nil, cmdline.UsageErrorf("no pair matches; see witnessctl pair list")
+	if !selected {
+		return cmdline.UsageErrorf("no pair matches; see witnessctl pair list")
 	}
-	return ids, nil
+	return nil
 }
 
 // waitsForRestart selects as the witness does, and so leaves out SQL Server, which needs a manual restart.
@@ -206,21 +191,11 @@ func (r *runner) fleetWait() *cobra.Command {
 		if c.GetKind() != witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN || c.GetOutcome() == nil {
 			return err
 		}
-		return r.checkReboot(ctx, c, r.selectDrained(ctx, c), err)
+		// The campaign's hosts omit the witness nodes and cluster nodes in a drained place.
+		return r.checkReboot(ctx, c, []string{"campaign=" + c.GetId()}, err)
 	})
 	cmdline.DefineWait(cmd.Flags(), nil, 0, waitUsage)
 	return cmd
-}
-
-// selectDrained returns the selectors of a drain's machines. Its hosts omit the witness and cluster nodes in a drained
-// place, so they are used only if the leader is too old to select by campaign.
-func (r *runner) selectDrained(ctx context.Context, c *witnessv1.Campaign) []string {
-	q := &witnessv1.ListPredictionsRequest{Lost: []string{"campaign=" + c.GetId()}}
-	_, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPredictions, q)
-	if client.ReasonOf(err) == witnessv1.Reason_REASON_BAD_REQUEST {
-		return placeSelectors(c.GetHosts())
-	}
-	return q.GetLost()
 }
 
 func (r *runner) fleetStop() *cobra.Command {

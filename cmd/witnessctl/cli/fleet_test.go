@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/proto"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fake/nodetest"
@@ -66,13 +65,6 @@ func TestHostDrain(t *testing.T) {
 		if q := c.lastRequest("ListPredictions").(*witnessv1.ListPredictionsRequest); q.GetLost()[0] != "campaign=drain-k3x" {
 			t.Errorf("%v omits the nodes in a drained place", q)
 		}
-		c.Do("ListPredictions", func(call nodetest.Call, send func(proto.Message) error) error { // an earlier release
-			if call.Request.(*witnessv1.ListPredictionsRequest).GetLost()[0] != "host=db7" {
-				return nodetest.Refusal(codes.InvalidArgument, "BAD_REQUEST", "no paired host or node matches", "")
-			}
-			return send(lost)
-		})
-		c.expect("fleet wait drain-k3x", exitNotDone, "do NOT reboot db7")
 
 		// What counts is where primaries are now, and not what the campaign did.
 		moved.Primary, moved.Mirror = "db7", "db8"
@@ -114,13 +106,8 @@ func TestFleet(t *testing.T) {
 		if len(order.GetPairs()) != 0 || len(order.GetSelector().GetPatterns()) != 1 || order.GetAtOnce() != 2 {
 			t.Errorf("ordered %v", order)
 		}
-		c.Do("StartCampaign", func(call nodetest.Call, send func(proto.Message) error) error { // an earlier release
-			if len(call.Request.(*witnessv1.StartCampaignRequest).GetOrder().GetPairs()) != 2 {
-				return nodetest.Refusal(codes.InvalidArgument, "BAD_REQUEST", "no pairs were specified", "")
-			}
-			return send(&witnessv1.StartCampaignResponse{Campaign: drainOf()})
-		})
-		c.expect("fleet restart pay-* --wait=false", exitDone, "witnessctl fleet wait drain-k3x")
+		c.Fail("StartCampaign", nodetest.Refusal(codes.InvalidArgument, "BAD_REQUEST", "the order is refused", ""))
+		c.expect("fleet restart pay-*", exitRefused, "the order is refused")
 		c.expect("fleet restart pay-* --pending", exitUsage, "no pair matches")
 		c.expect("fleet restart crm", exitUsage, "no pair matches")
 		c.Fail("StopCampaign", nodetest.Refusal(codes.NotFound, "NO_SUCH_CAMPAIGN", "there is no campaign x",

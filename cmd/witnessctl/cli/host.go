@@ -96,7 +96,7 @@ use "fleet stop".`,
 }
 
 // warnIfDrained is for a change that makes a pair depend on a host. The witness admits that for a drained host in a
-// repair, and once the host has rebooted; a node of an earlier release always does.
+// repair, and once the host has rebooted.
 func (r *runner) warnIfDrained(p *witnessv1.Pair, host string) {
 	if isDrained(p, host) {
 		r.printStderr("warning: %s is drained, but pair %s now depends on it: it is not safe to switch it off\n",

@@ -83,7 +83,7 @@ func (r *runner) createPair(ctx context.Context, q *witnessv1.CreatePairRequest,
 	if err != nil {
 		return err
 	}
-	if err := checkSafeguardsSet(q.GetPolicy(), a.GetPair().GetPolicy()); err != nil {
+	if err := checkDisposableTablesSet(q.GetPolicy(), a.GetPair().GetPolicy()); err != nil {
 		return fmt.Errorf("pair %s exists, but %w", a.GetPair().GetName(), err)
 	}
 	r.warnIfDrained(a.GetPair(), a.GetPair().GetPrimary())

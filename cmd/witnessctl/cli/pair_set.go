@@ -92,7 +92,7 @@ func (r *runner) pairSet() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := checkSafeguardsSet(q.GetPolicy(), a.GetPair().GetPolicy()); err != nil {
+		if err := checkDisposableTablesSet(q.GetPolicy(), a.GetPair().GetPolicy()); err != nil {
 			return err
 		}
 		err = r.printResponse(a, func(v view.View) string {

@@ -158,26 +158,11 @@ func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
 	return p
 }
 
-// checkSafeguardsSet detects a leader of an earlier release, which ignores unknown settings and reports success.
-func checkSafeguardsSet(want, got *witnessv1.Policy) error {
-	lag := want.GetMirrorLagTimeout().AsDuration()
-	ignoredLag := lag != 0 && lag != timing.DefaultMirrorLagTimeout && got.GetMirrorLagTimeout() == nil
-	if ignoredLag || (want.GetLeaveSick() && !got.GetLeaveSick()) {
-		return errors.New("the witness is too old for --leave-sick and --mirror-lag-timeout, and has ignored them: " +
-			"upgrade all nodes, and set them with witnessctl pair set")
-	}
+// checkDisposableTablesSet detects a leader of 0.5.0, which ignores that setting and reports success.
+func checkDisposableTablesSet(want, got *witnessv1.Policy) error {
 	if want.GetDisposableTables() != got.GetDisposableTables() && want.GetDisposableTables() != "" {
 		return errors.New("the witness is too old for --disposable-tables, and has ignored it: upgrade all nodes, and " +
 			"repeat the command")
-	}
-	if want.GetSites() != "" && got.GetSites() == "" {
-		return errors.New("the witness is too old for --sites, and has ignored it: upgrade all nodes, and repeat the command")
-	}
-	if (want.GetStrict() && !got.GetStrict()) ||
-		(want.GetSiteFailover().AsDuration() > 0 && got.GetSiteFailover() == nil) ||
-		(want.GetPreferredPrimary()+want.GetFailbackWindow() != "" && got.GetPreferredPrimary() == "") {
-		return errors.New("the witness is too old for --strict, --prefer and --site-failover, and has ignored them: " +
-			"upgrade all nodes, and repeat the command")
 	}
 	return nil
 }

@@ -27,17 +27,6 @@ func TestSetHealthPolicy(t *testing.T) {
 	})
 }
 
-func TestHealthPolicyOnAnOlderWitness(t *testing.T) {
-	withHarness(t, func(c *harness) {
-		c.Say("SetPolicy", &witnessv1.SetPolicyResponse{Pair: nodetest.Pair("sales")})
-		c.expect("pair set sales --leave-sick", exitFailed, "too old")
-		c.expect("pair set sales --mirror-lag-timeout 1m", exitFailed, "too old")
-		c.expect("pair set sales --leave-sick=false --mirror-lag-timeout 30s", exitDone)
-		c.Say("CreatePair", &witnessv1.CreatePairResponse{Pair: nodetest.Pair("sales"), Created: true})
-		c.expect("pair create sales --host db1 --host db2 --leave-sick", exitFailed, "too old")
-	})
-}
-
 func TestShowWhyASickPrimaryIsKept(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		p := nodetest.Pair("sales")

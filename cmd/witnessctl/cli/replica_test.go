@@ -153,7 +153,9 @@ func TestWarningDoesNotHideBlockedSiteFailover(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		p := withReplicas(nodetest.SiteArmed)
 		p.SiteFailoverReady, p.SiteFailoverBlocked = false, &witnessv1.Precondition{Detail: "no watchdog"}
-		p.GetHosts()[0].GetReport().Engine.Warning = "no checksums"
+		p.GetHosts()[0].GetReport().Engine.Warnings = []*witnessv1.Warning{{
+			Host: "db1", Code: "other", Severity: witnessv1.Severity_SEVERITY_WARNING, Text: "no checksums",
+		}}
 		c.changePairAfter(time.Hour, p, p)
 		c.expect("pair wait sales --site-armed --wait=5s", exitRefused, "no watchdog", "no checksums")
 	})
@@ -201,15 +203,6 @@ func TestSetSafeguards(t *testing.T) {
 		for _, flags := range []string{"--spare-after 0", "--spare-after=-1s", "--site-failover on"} {
 			c.expect("pair set sales "+flags, exitUsage, "or off")
 		}
-	})
-}
-
-func TestSetSafeguardsOnAnOlderWitness(t *testing.T) {
-	withHarness(t, func(c *harness) {
-		c.Say("SetPolicy", &witnessv1.SetPolicyResponse{Pair: nodetest.Pair("sales")})
-		c.expect("pair set sales --strict", exitFailed, "upgrade all nodes")
-		c.expect("pair set sales --site-failover 30s", exitFailed, "upgrade all nodes")
-		c.expect("pair set sales --strict=false --site-failover off", exitDone)
 	})
 }
 

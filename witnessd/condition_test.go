@@ -57,29 +57,3 @@ func TestSiteReadinessAgreesWithWhatIf(t *testing.T) {
 		}
 	})
 }
-
-// Screens show the same states as hosts are lost, whether or not the node sends a condition.
-func TestConditionKeepsReleasedStates(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := newTwoSites(t)
-		w.armSite()
-		seen := map[string]bool{}
-		for _, h := range []*host{w.c, w.a, w.b} {
-			h.setSilent(true)
-			for range 40 {
-				time.Sleep(200 * time.Millisecond)
-				p := w.getPair("n1")
-				got := screens.StateOf(p)
-				p.Condition = nil
-				if want := screens.StateOf(p); got.Word != want.Word || got.Level != want.Level {
-					t.Fatalf("got %+v, want %+v", got, want)
-				}
-				seen[got.Word] = true
-			}
-		}
-		if len(seen) < 3 {
-			t.Errorf("only these states occurred: %v", seen)
-		}
-	})
-}

@@ -3,7 +3,6 @@ package agentfile
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net"
 	"path/filepath"
 )
@@ -63,9 +62,6 @@ type StatusInstance struct {
 // StatusCluster is the state of a corosync node.
 type StatusCluster struct{ WitnessReachable, HasVote, Quorate bool }
 
-// ErrOlderAgent means that the running agent's release has no status.
-var ErrOlderAgent = errors.New("the running agent is of an earlier release, which cannot report its status")
-
 // StatusSocket returns the path of the agent's control socket.
 func StatusSocket(runDir string) string { return filepath.Join(runDir, "control") }
 
@@ -80,11 +76,8 @@ func QueryStatus(ctx context.Context, runDir string) (r StatusReport, err error)
 	if err = json.NewEncoder(conn).Encode(StatusRequest{Status: true}); err == nil {
 		err = json.NewDecoder(conn).Decode(&r)
 	}
-	switch {
-	case err != nil && ctx.Err() != nil:
+	if err != nil && ctx.Err() != nil {
 		return r, ctx.Err()
-	case err == nil && r.Host == "": // it took the request for a query about break glass, which changes nothing
-		return r, ErrOlderAgent
 	}
 	return r, err
 }

@@ -40,7 +40,8 @@ func TestHistoryOfAShortFailover(t *testing.T) {
 	history := &witnessv1.ListSamplesResponse{}
 	for ago := 220 * time.Second; ago > 0; ago -= samples.Interval {
 		history.Rounds = append(history.Rounds,
-			&witnessv1.SampleRound{At: nodetest.Ago(ago), Pairs: []*witnessv1.PairSample{samples.Measure(p)}})
+			&witnessv1.SampleRound{At: nodetest.Ago(ago),
+				Pairs: []*witnessv1.PairSample{samples.Measure(nodetest.Served(p))}})
 	}
 	history.Rounds[10].Pairs[0].Health = witnessv1.PairHealth_PAIR_HEALTH_DOWN
 	history.Rounds[11].Pairs[0].CommitWaitSeconds = new(float32(2))

@@ -32,7 +32,7 @@ func (c *Console) pollClusters(ctx context.Context) {
 	a, err := c.adminClient().ListClusters(ctx, &witnessv1.ListClustersRequest{Stale: p.lacksLeader()})
 	next := p.clusters
 	stale := a.GetAsOf().GetStale()
-	if err == nil { // otherwise the old list ages; a witness of an earlier release has none
+	if err == nil { // otherwise the old list ages
 		next = clusterCache{list: view.ClustersOf(a.GetClusters(), stale), recorded: view.ClustersOf(a.GetClusters(), true)}
 		if !stale {
 			next.received = clock.Now()

@@ -42,7 +42,7 @@ func (b *browser) setClusters(clusters ...*witnessv1.Cluster) {
 
 func TestClusterScreens(t *testing.T) {
 	withBrowser(t, console.Options{}, nil, func(b *browser) {
-		b.expectAbsent("/", "luster") // a witness of an earlier release
+		b.expectAbsent("/", "luster")
 		if w := b.sendRequest(http.MethodGet, "/clusters/pve", nil); w.Code != http.StatusNotFound {
 			t.Errorf("an unknown cluster: status %d", w.Code)
 		}

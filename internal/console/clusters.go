@@ -110,7 +110,7 @@ func (c *Console) fetchCluster(ctx context.Context, name string, stale bool) (*w
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	a, err := c.adminClient().GetCluster(ctx, &witnessv1.GetClusterRequest{Cluster: name, Stale: stale})
-	if slices.Contains([]codes.Code{codes.NotFound, codes.InvalidArgument, codes.Unimplemented}, status.Code(err)) {
+	if code := status.Code(err); code == codes.NotFound || code == codes.InvalidArgument {
 		return nil, &notFoundError{"there is no cluster " + name + " visible to you; it may have been removed"}
 	}
 	return a, err

@@ -140,7 +140,10 @@ func TestText(t *testing.T) {
 	p := nodetest.Pair("till", nodetest.Paused, func(p *witnessv1.Pair) {
 		p.Pause.Reason, p.Labels = bad, []string{"team=" + bad}
 		for _, h := range p.GetHosts() {
-			h.Report.Complaint, h.Report.Engine.Warning, h.Report.FenceNote, h.Report.FenceLevel = bad, bad, bad, bad
+			h.Report.Complaint, h.Report.FenceNote, h.Report.FenceLevel = bad, bad, bad
+			h.Report.Engine.Warnings = []*witnessv1.Warning{{
+				Host: h.GetHost(), Code: "other", Severity: witnessv1.Severity_SEVERITY_WARNING, Text: bad,
+			}}
 			h.Agent.HttpAddress, h.Agent.Version = bad, bad
 		}
 		p.GetFailoverBlocked().Detail = bad

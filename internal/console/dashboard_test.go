@@ -39,11 +39,11 @@ func TestCharts(t *testing.T) {
 		if ago > 10*time.Minute || ago <= 5*time.Minute {
 			history.Rounds = append(history.Rounds,
 				&witnessv1.SampleRound{At: nodetest.Ago(ago), Period: durationpb.New(time.Minute),
-					Pairs: []*witnessv1.PairSample{samples.Measure(p)}})
+					Pairs: []*witnessv1.PairSample{samples.Measure(nodetest.Served(p))}})
 		}
 	}
 	withBrowser(t, console.Options{}, []*witnessv1.Pair{p, nodetest.Pair("old")}, func(b *browser) {
-		b.expectPage("/pairs/till", "No charts: this node runs an older release")
+		b.expectPage("/pairs/till", "No charts: ")
 		b.Say("ListSamples", history)
 		b.Set(p, &witnessv1.Event{Pair: p.GetId(), Kind: "PROMOTED", At: nodetest.Ago(55 * time.Second)})
 		page := b.expectPage("/pairs/till", "11:47:00 UTC\nflush: 2.0 kB", "11:52:00 UTC\nflush: no data",
@@ -100,12 +100,16 @@ func TestOnlyWorkingActionsAreOffered(t *testing.T) {
 		actions := []string{"/till/switchover", "/till/drill", "/till/pull-plug"}
 		b.expectPage("/pairs/till", actions...)
 		no := &witnessv1.Verdict{Asked: "SWITCHOVER", Preconditions: []*witnessv1.Precondition{{Detail: "db8 is down"}}}
-		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{no}})
+		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{
+			Pair: p, Verdicts: []*witnessv1.Verdict{no}, ModeChange: &witnessv1.Precondition{Ok: true},
+		})
 		b.Say("ExplainDrill", &witnessv1.ExplainDrillResponse{Pair: p, Verdict: no})
 		b.expectAbsent("/pairs/till", actions...)
 		b.expectPage("/pairs/till", "No switchover now: db8 is down.", "/till/pause")
 		no.Preconditions[0] = &witnessv1.Precondition{Reason: "AGENT_AHEAD_OF_RECORD", Detail: "db8 is ahead"}
-		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{no}})
+		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{
+			Pair: p, Verdicts: []*witnessv1.Verdict{no}, ModeChange: no.GetPreconditions()[0],
+		})
 		b.expectAbsent("/pairs/till", `class="button"`)
 		b.expectPage("/pairs/till", "No change is possible: db8 is ahead.")
 	})

@@ -20,9 +20,6 @@ func (c *Console) newEvent(e *witnessv1.Event) event {
 		At: c.formatInstant(e.GetAt().AsTime()), Kind: e.GetKind(), Cause: table.Clean(view.Cause(e)),
 		By: table.Clean(e.GetBy()), Class: cssClass(view.EventStyle(e.GetKind())),
 	}
-	if slices.Contains([]string{"OUTAGE", "PRIMARY_DOWN", "PROMOTED", "PROCEDURE_DONE"}, e.GetKind()) && e.GetBy() == "" {
-		row.Cause = formatText(row.Cause) // other events may quote a user
-	}
 	if e.GetKind() == "OUTAGE" { // it marks the end of one
 		row.Class = cssClass(table.Plain)
 	}

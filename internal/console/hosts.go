@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -91,13 +90,13 @@ func (m *hostSummary) addPair(e *entry) {
 		if h.GetHost() != m.Name {
 			continue
 		}
-		m.Agent = cmp.Or(oldtext.Version(h.GetAgent().GetVersion()), m.Agent)
+		m.Agent = cmp.Or(h.GetAgent().GetVersion(), m.Agent)
 		r := h.GetReport()
 		if level := cmp.Or(r.GetFenceLevel(), "none"); h.GetHeard() && !slices.Contains(m.Fences, level) {
 			m.Fences = append(m.Fences, level)
 		}
 		m.Certificate = m.Certificate || r.GetEngine().GetCertWarning()
-		if view.Complaint(h) != "" || r.GetEngine().GetWarning() != "" {
+		if view.Complaint(h) != "" || len(view.HostWarnings(h)) > 0 {
 			m.Problems++
 		}
 	}
@@ -229,7 +228,7 @@ func (m *hostSummary) groupMessages() []hostMessage {
 		for _, h := range view.AllHosts(e.Pair) {
 			if h.GetHost() == m.Name {
 				r := h.GetReport()
-				add(e.GetName(), oldtext.HostError(view.Complaint(h)), table.Bad)
+				add(e.GetName(), view.Complaint(h), table.Bad)
 				for _, w := range view.HostWarnings(h) {
 					add(e.GetName(), w.GetText(), view.Remark{Severity: w.GetSeverity()}.Style())
 				}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -154,7 +155,7 @@ func (a *incidentRecord) impactText() string {
 	}
 	for _, e := range slices.Backward(a.events) {
 		if impact := view.EventImpact(e); impact != "" {
-			return formatText(impact)
+			return table.Clean(impact)
 		}
 	}
 	return "unknown"

@@ -45,7 +45,7 @@ func TestMostDataIsShownOnlyWhenKnown(t *testing.T) {
 		b.Set(lostPrimary(&witnessv1.CopyState{Host: "db3"}, behind, lost))
 		b.expectPage("/pairs/till", "most data of the reachable copies", "2.0 kB behind db3")
 		for _, copies := range [][]*witnessv1.CopyState{
-			nil, // an older node
+			nil,
 			{{Host: "db2"}, lost},
 			{{Host: "db3", Uncertain: "db4"}, behind, lost},
 			{{Host: "db3", Exact: true}, {Host: "db2", Uncertain: "db3"}, lost},
@@ -175,10 +175,11 @@ func TestOutageIsWordedForPeople(t *testing.T) {
 			&witnessv1.Event{Pair: p.GetId(), PairName: "till", Kind: "OUTAGE", At: nodetest.Ago(time.Hour),
 				Cause: "clients were without a primary for 2m4.37s"})
 		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{{Asked: "SWITCHOVER",
-			Preconditions: []*witnessv1.Precondition{{Detail: "db1 has not reported for 1m39.83s"}}}}})
-		b.expectPage("/pairs/till", "threshold 5m)", "for 1m40s.", "for 2m5s", "wait 9m0s",
+			Preconditions: []*witnessv1.Precondition{{Detail: "db1 has not reported for 1m39.83s"}}}},
+			ModeChange: &witnessv1.Precondition{Ok: true}})
+		b.expectPage("/pairs/till", "threshold 5m)", "for 1m39.83s.", "for 2m4.37s", "wait 9m0s",
 			"<br>db2 may lack commits that db1 has acknowledged", `<li class="plain"><strong>Writes resumed`)
-		b.expectPage("/incidents", "for 2m5s")
+		b.expectPage("/incidents", "for 2m4.37s")
 		b.expectAbsent("/pairs", "no failover: pair is exposed")
 
 		b.update(failedOverPair(), nodetest.FailedOver(failedOverPair())...)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/sys/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
@@ -138,7 +137,8 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 func recordedIncident(i view.Incident) incidentRow {
 	r := incidentRow{
 		Pair: i.Pair, at: i.Ended.Add(-time.Duration(i.OutageMs) * time.Millisecond), ended: i.Ended, Missed: i.Missed(),
-		Cost: formatText(oldtext.Plain(i.Detail)), What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair),
+		Cost: table.Clean(view.IncidentDetail(i)), What: i.Kind + " to " + i.Host,
+		Path: incidentPath(i.Procedure, i.Pair),
 	}
 	if i.OutageMore {
 		r.At = "before "
@@ -147,23 +147,23 @@ func recordedIncident(i view.Incident) incidentRow {
 	case view.IncidentOutage:
 		r.What = "outage of " + i.Host + ", no failover"
 		r.Path = ""
-		r.Cost = cmp.Or(oldtext.Impact(r.Cost), r.Cost) // the event has the cause
+		r.Cost = cmp.Or(view.CutImpact(r.Cost), r.Cost) // the event has the cause
 		return r
 	case view.BreakGlass:
 		r.What = i.Kind
 		r.Path = ""
-		r.Cost = "outage and loss unknown; " + oldtext.TrimTitle(r.Cost, i.Kind)
+		r.Cost = "outage and loss unknown; " + r.Cost
 	case view.ForcedPromotion:
 		r.What = i.Kind + " of " + i.Host
 	case view.Drill:
 		r.What = "drill: failover from " + i.Host
 		r.Path = ""
 	default:
-		r.Cost = cmp.Or(oldtext.Impact(r.Cost), r.Cost)
+		r.Cost = cmp.Or(view.CutImpact(r.Cost), r.Cost)
 	}
 	r.Lost = i.LossMs > 0 || i.LossMore
 	if i.Measured && !r.Lost {
-		downtime := formatText(view.IncidentDowntime(i))
+		downtime := table.Clean(view.IncidentDowntime(i))
 		r.Cost = downtime + " without a primary, no logged commit lost"
 		if i.Unexamined {
 			r.Cost = downtime + " without a primary, no loss known"

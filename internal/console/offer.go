@@ -30,7 +30,7 @@ func (c *Console) offerActions(ctx context.Context, explained *witnessv1.Explain
 			switchover = questionOf(p, verdict)
 		}
 	}
-	switch change := view.ModeChange(explained); {
+	switch change := explained.GetModeChange(); {
 	case p.GetDrill() != nil && change.GetReason() != "AGENT_AHEAD_OF_RECORD":
 		return offers{Buttons: []button{{"stop-drill", "Stop the drill"}}}
 	case !change.GetOk(): // the other actions need more than a pause does

@@ -84,7 +84,6 @@ func templateFuncs(class func(table.Style) string) template.FuncMap {
 		"clusters":    func(n int) string { return plural(n, "cluster", "clusters") },
 		"plural":      plural,
 		"capitalize":  capitalize,
-		"sentence":    formatText,
 		"clean":       table.Clean,
 		"anyReplicas": anyReplicas,
 	}
@@ -115,9 +114,6 @@ func cssClass(s table.Style) string {
 		return "plain"
 	}
 }
-
-// formatText prepares a sentence of the witness for display. It is not for commands, or for what a user has written.
-func formatText(text string) string { return view.ShortenDurations(table.Clean(text)) }
 
 // formatCount adds thousands separators.
 func formatCount(n int) string {

@@ -180,7 +180,16 @@ func dropReports(p *witnessv1.Pair) *witnessv1.Pair {
 	p.Hosts = nil
 	p.Estimate = nil
 	p.FailoverReady = false
-	p.Condition = nil
+	p.Advice = nil
+	protection := witnessv1.ProtectionState_PROTECTION_STATE_UNKNOWN
+	switch was := p.GetCondition().GetProtection(); was { // the record alone shows these two
+	case witnessv1.ProtectionState_PROTECTION_STATE_PAUSED, witnessv1.ProtectionState_PROTECTION_STATE_EXPOSED:
+		protection = was
+	}
+	p.Condition = &witnessv1.Condition{
+		Service: witnessv1.ServiceState_SERVICE_STATE_UNKNOWN, Protection: protection,
+		Activities: p.GetCondition().GetActivities(),
+	}
 	for _, c := range p.GetReplicas() {
 		c.Host = nil
 	}
@@ -196,7 +205,7 @@ func isEmptyRow(f view.Fact) bool {
 func failedPreconditions(q *witnessv1.Verdict) (details []string) {
 	for _, c := range q.GetPreconditions() {
 		if !c.GetOk() && !c.GetPrimaryLoss() {
-			details = append(details, formatText(c.GetDetail()))
+			details = append(details, table.Clean(c.GetDetail()))
 		}
 	}
 	return details

@@ -5,9 +5,6 @@ import (
 	"encoding/json"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/witnessd/witnessd/internal/console/samples"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -22,9 +19,7 @@ type sampleWindow struct {
 // loadCharts draws the samples of the connected node, which needs no leader for them.
 func (c *Console) loadCharts(ctx context.Context, p *witnessv1.Pair, seen *snapshot, events []*witnessv1.Event) charts {
 	m, err := c.adminClient().ListSamples(ctx, &witnessv1.ListSamplesRequest{Pair: p.GetId()})
-	if status.Code(err) == codes.Unimplemented {
-		return charts{Missing: "this node runs an older release, which keeps no history; upgrade the witness's nodes"}
-	} else if err != nil {
+	if err != nil {
 		return charts{Missing: errorText(err)}
 	}
 	now := samples.BucketAt(seen.estimateTime())

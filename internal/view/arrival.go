@@ -25,7 +25,7 @@ func (v View) Arrivals(p *witnessv1.Pair) string {
 	t := table.Table{Columns: []table.Column{{}, {}, {}, {Min: 30, Wrap: true}}}
 	for _, h := range p.GetHosts() {
 		status := table.Cell{Text: "agent connected", Style: table.Good}
-		if c := hostError(h); c != "" {
+		if c := Complaint(h); c != "" {
 			status = table.Cell{Text: c, Style: table.Bad}
 		} else if !h.GetHeard() {
 			status = arrivalCell(p, h)

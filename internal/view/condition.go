@@ -26,21 +26,21 @@ const (
 
 // Serves reports whether the recorded primary accepts writes and commits them.
 func Serves(p *witnessv1.Pair) bool {
-	s := conditionOf(p).GetService()
+	s := p.GetCondition().GetService()
 	return s == serviceServing || (s == serviceSplit && findHost(p, p.GetPrimary()).GetFresh() && !p.GetCommitsWait())
 }
 
 // CommitsWait reports whether a strict pair's primary is known to complete no commit, because it has no mirror.
-func CommitsWait(p *witnessv1.Pair) bool { return conditionOf(p).GetService() == serviceCommitsWait }
+func CommitsWait(p *witnessv1.Pair) bool { return p.GetCondition().GetService() == serviceCommitsWait }
 
 // PrimaryUnreachable reports whether the primary's report is overdue.
 func PrimaryUnreachable(p *witnessv1.Pair) bool {
-	return conditionOf(p).GetService() == serviceUnreachable
+	return p.GetCondition().GetService() == serviceUnreachable
 }
 
 // Protected reports whether a pair is known to accept writes now, and to survive the loss of either machine.
 func Protected(p *witnessv1.Pair) bool {
-	s := conditionOf(p).GetProtection()
+	s := p.GetCondition().GetProtection()
 	return s == protectionReady || s == protectionAtRisk
 }
 
@@ -50,7 +50,7 @@ func Settled(p *witnessv1.Pair) bool {
 }
 
 // QuorumAtRisk reports whether a pair is not ready only because the witness needs a member's machine for its quorum.
-func QuorumAtRisk(p *witnessv1.Pair) bool { return conditionOf(p).GetReason() == "WITNESS_LOST" }
+func QuorumAtRisk(p *witnessv1.Pair) bool { return p.GetCondition().GetReason() == "WITNESS_LOST" }
 
 // NeedsRelease reports whether an armed pair's mirror is configured to take over only from a primary that steps down.
 // Such a pair is never [Protected].
@@ -80,12 +80,12 @@ func Unprotected(p *witnessv1.Pair) string {
 	case CommitsWait(p):
 		return waitingText
 	}
-	return cmp.Or(conditionOf(p).GetDetail(), p.GetPrimary()+" is not known to accept writes")
+	return cmp.Or(p.GetCondition().GetDetail(), p.GetPrimary()+" is not known to accept writes")
 }
 
 // runningProcedure returns the activity that is a procedure, or nil.
 func runningProcedure(p *witnessv1.Pair) *witnessv1.Activity {
-	for _, a := range conditionOf(p).GetActivities() {
+	for _, a := range p.GetCondition().GetActivities() {
 		if a.GetKind() != witnessv1.ProcedureKind_PROCEDURE_KIND_UNSPECIFIED {
 			return a
 		}

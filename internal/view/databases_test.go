@@ -23,7 +23,7 @@ func lyncPool(changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
 		}
 		return list
 	}
-	return nodetest.Pair("pool1", append([]func(*witnessv1.Pair){func(p *witnessv1.Pair) {
+	return nodetest.ServedPair("pool1", append([]func(*witnessv1.Pair){func(p *witnessv1.Pair) {
 		for _, m := range p.GetMembers() {
 			m.Engine = "sqlserver-mirroring"
 		}
@@ -86,17 +86,20 @@ func TestWatched(t *testing.T) {
 			h.GetReport().GetEngine().Watched = true
 		}
 	}
-	if s := view.StateOf(nodetest.Pair("pool1", watched)); s.Word != "watched" || s.Level != view.Fine {
+	if s := view.StateOf(nodetest.ServedPair("pool1", watched)); s.Word != "watched" || s.Level != view.Fine {
 		t.Errorf("got %+v", s)
 	}
-	s := view.StateOf(nodetest.Pair("pool1", watched, func(p *witnessv1.Pair) {
-		p.GetHosts()[0].GetReport().GetEngine().Warning = "SQL Server's witness is disconnected"
+	s := view.StateOf(nodetest.ServedPair("pool1", watched, func(p *witnessv1.Pair) {
+		p.GetHosts()[0].GetReport().GetEngine().Warnings = []*witnessv1.Warning{{
+			Host: "db1", Code: "other", Severity: witnessv1.Severity_SEVERITY_WARNING,
+			Text: "SQL Server's witness is disconnected",
+		}}
 	}))
 	if s.Word != "watched" || s.Level != view.Attention || !strings.Contains(s.Note, "disconnected") {
 		t.Errorf("got %+v", s)
 	}
 	one := func(p *witnessv1.Pair) { watched(p); p.GetHosts()[1].GetReport().GetEngine().Watched = false }
-	if s := view.StateOf(nodetest.Pair("pool1", one)); s.Word != "forming" {
+	if s := view.StateOf(nodetest.ServedPair("pool1", one)); s.Word != "forming" {
 		t.Errorf("one host only: %+v", s)
 	}
 }

@@ -86,8 +86,6 @@ func explainUnmeasured(p *witnessv1.Pair, h *witnessv1.HostState) string {
 	// Fresh refers to the new lease, which the host does not know yet.
 	case !h.GetHeard(), !h.GetFresh() && h.GetAge().AsDuration() > p.GetLongestLease().AsDuration():
 		return "its agent is not reporting"
-	case h.GetReport().GetDelays() == nil:
-		return "its agent is too old; upgrade it"
 	case d.Partner == 0:
 		return "its partner has not answered"
 	case readTiming(p).Judge(d) == timing.NotMeasured:

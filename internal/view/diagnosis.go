@@ -112,7 +112,7 @@ func diagnoseRecord(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) Dia
 
 // describeClients says that clients can write only if the primary has just reported so.
 func describeClients(p *witnessv1.Pair) string {
-	c := conditionOf(p)
+	c := p.GetCondition()
 	primary := p.GetPrimary()
 	switch {
 	case c.GetService() == serviceSplit:
@@ -167,7 +167,7 @@ func describeRisk(p *witnessv1.Pair) string {
 
 // describeCause expands the note of a state, which is written for one line of a list.
 func describeCause(p *witnessv1.Pair, s State) string {
-	c := conditionOf(p)
+	c := p.GetCondition()
 	primary := p.GetPrimary()
 	mirror := p.GetMirror()
 	switch _, older := olderState(p); {

@@ -27,18 +27,18 @@ func losePrimary(p *witnessv1.Pair) {
 // pairsInTrouble returns every state, procedure and step, also with either host lost.
 func pairsInTrouble() (all []*witnessv1.Pair) {
 	for _, fault := range []func(*witnessv1.Pair){func(*witnessv1.Pair) {}, losePrimary, nodetest.Silent("db2", time.Hour)} {
-		list := append(pairsInEveryState(), withReplicas(nodetest.SiteLost), withReplicas(nodetest.CommitsWait),
-			withReplicas(breakReplicas), withReplicas(nodetest.MirrorLost), nodetest.Pair("older", nodetest.OlderPrimary),
-			nodetest.Pair("stale", nodetest.Recorded), nodetest.Pair("gone", withStage(witnessv1.Stage_STAGE_REMOVED)),
-			nodetest.Pair("old-node", nodetest.Exposed, nodetest.Blocked("EXPOSED", "right is sole: the mirror may lack commits")))
+		list := append(pairsInEveryState(fault), withReplicas(nodetest.SiteLost, fault),
+			withReplicas(nodetest.CommitsWait, fault), withReplicas(breakReplicas, fault),
+			withReplicas(nodetest.MirrorLost, fault), nodetest.ServedPair("older", nodetest.OlderPrimary, fault),
+			nodetest.ServedPair("stale", nodetest.Recorded, fault),
+			nodetest.ServedPair("gone", withStage(witnessv1.Stage_STAGE_REMOVED), fault))
 		for kind := range witnessv1.ProcedureKind_name {
-			list = append(list, nodetest.Pair("busy", nodetest.UnderWay(witnessv1.ProcedureKind(kind), release)))
+			busy := nodetest.UnderWay(witnessv1.ProcedureKind(kind), release)
+			list = append(list, nodetest.ServedPair("busy", busy, fault))
 		}
 		for step := range witnessv1.ProcedureStep_name {
-			list = append(list, nodetest.Pair("busy", nodetest.UnderWay(failover, witnessv1.ProcedureStep(step))))
-		}
-		for _, p := range list {
-			fault(p)
+			busy := nodetest.UnderWay(failover, witnessv1.ProcedureStep(step))
+			list = append(list, nodetest.ServedPair("busy", busy, fault))
 		}
 		all = append(all, list...)
 	}
@@ -80,11 +80,14 @@ func TestEveryUnhealthyStateLeadsWithItsDiagnosis(t *testing.T) {
 
 func TestDiagnoses(t *testing.T) {
 	var b strings.Builder
-	for _, p := range append(pairsInEveryState(), nodetest.Pair("armed", losePrimary),
-		nodetest.Pair("it's; exposed", nodetest.Exposed, losePrimary), nodetest.Pair("paused", nodetest.Paused, losePrimary),
-		nodetest.Pair("older", nodetest.OlderPrimary), withReplicas(nodetest.SiteLost), withReplicas(nodetest.CommitsWait),
-		nodetest.Pair("refused", nodetest.Exposed, func(p *witnessv1.Pair) {
-			p.Hosts[1].Report.Complaint, p.Hosts[1].Report.Engine.Following = "follow: follow db1: connection refused", false
+	for _, p := range append(pairsInEveryState(), nodetest.ServedPair("armed", losePrimary),
+		nodetest.ServedPair("it's; exposed", nodetest.Exposed, losePrimary),
+		nodetest.ServedPair("paused", nodetest.Paused, losePrimary),
+		nodetest.ServedPair("older", nodetest.OlderPrimary),
+		withReplicas(nodetest.SiteLost), withReplicas(nodetest.CommitsWait),
+		nodetest.ServedPair("refused", nodetest.Exposed, func(p *witnessv1.Pair) {
+			p.Hosts[1].Report.Complaint = "cannot replicate from db1: connection refused"
+			p.Hosts[1].Report.Engine.Following = false
 		})) {
 		if !view.Diagnose(p, nil).Healthy() {
 			b.WriteString(strings.Split(plain(120).Summary(p), "\n\n")[1] + "\n")
@@ -109,23 +112,9 @@ func TestEventsAvoidProtocolWords(t *testing.T) {
 	}
 }
 
-func TestHostErrorsArePlain(t *testing.T) {
-	for reported, want := range map[string]string{
-		"cannot follow db1: refused":        "db2: cannot replicate from db1: refused",
-		"promote: promote: timeout":         "db2: cannot promote: timeout",
-		"cannot release commits: disk full": "db2: cannot turn synchronous replication off: disk full",
-	} {
-		p := nodetest.Pair("sales")
-		p.Hosts[1].Report.Complaint = reported
-		if got := view.Diagnose(p, nil).Why; got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
 func TestNoRestartIsAdvisedThatWouldFail(t *testing.T) {
 	const severity = witnessv1.Severity_SEVERITY_WARNING
-	p := nodetest.Pair("sales")
+	p := nodetest.ServedPair("sales")
 	p.Hosts[1].Report.Engine.Warning = "two warnings"
 	p.Hosts[1].Report.Engine.Warnings = []*witnessv1.Warning{
 		{Host: "db2", Severity: severity, Code: "restart_pending", Text: "changed", Command: "witnessctl pair restart"},
@@ -170,7 +159,7 @@ func TestWaivedHostIsNoBlocker(t *testing.T) {
 	p := nodetest.Pair("sales", withStage(witnessv1.Stage_STAGE_RESTORED), nodetest.Silent("db1", time.Hour),
 		nodetest.Silent("db2", time.Hour))
 	p.Hosts[0].EpochFileWaived = true
-	d := view.Diagnose(p, nil)
+	d := view.Diagnose(nodetest.Served(p), nil)
 	if text := fmt.Sprint(d.Why, d.Steps); strings.Contains(text, "db1") || !strings.Contains(text, "bring db2 back") {
 		t.Errorf("want advice for db2 alone: %s", text)
 	}

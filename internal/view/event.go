@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -50,15 +49,6 @@ func (v View) Event(e *witnessv1.Event) string {
 	}
 	text := facts + table.Wrap(cause, v.Screen.Width, strings.Repeat(" ", indent))
 	return v.Screen.Paint(text, EventStyle(e.GetKind()))
-}
-
-// Cause is the text of an event for people. Stored texts cannot change, so they are corrected here: a call of Configure
-// only proposes settings, and the protocol's terms give way to the manual's.
-func Cause(e *witnessv1.Event) string {
-	if e.GetKind() == "CHANGE" && e.GetCall() == "Configure" && (e.GetOutcome() == "OK" || e.GetOutcome() == "STARTED") {
-		return "Configure from " + e.GetFrom() + ": passed on to the hosts, which may refuse it"
-	}
-	return oldtext.Reword(e.GetKind(), e.GetCause())
 }
 
 // requestSubjects extracts the host, node and certificate serial from an audited request. The request is untrusted and

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -107,7 +106,7 @@ func Preconditions(q *witnessv1.Verdict, accepted ...string) [][]table.Cell {
 	passes := func(c *witnessv1.Precondition) bool { return c.GetOk() || c.GetPrimaryLoss() }
 	for _, c := range failedFirst(q.GetPreconditions(), passes) {
 		mark := table.Cell{Text: "pass", Style: table.Good}
-		detail := oldtext.Plain(c.GetDetail())
+		detail := c.GetDetail()
 		switch {
 		case c.GetOk() && ((!q.GetOk() && !q.GetReady()) || detail == c.GetName()):
 			continue

@@ -6,7 +6,6 @@ package view
 import (
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -162,22 +161,6 @@ func Duration(d time.Duration) string {
 	default:
 		return strings.TrimSuffix(fmt.Sprintf("%dd%02dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour), "00h")
 	}
-}
-
-// longDuration matches a minute or more as [time.Duration] prints it, unless it is part of a name or a flag.
-var longDuration = regexp.MustCompile(`(^|[ (])((?:\d+h)?\d+m[\d.]+s)($|[ ,;:)]|\.(?: |$))`)
-
-// ShortenDurations rewrites durations such as 5m0s and 1m39.83s in a text as 5m and 1m40s. It rounds up, because they
-// may bound a loss. Nodes cannot do that for events, because all releases must derive the same history from the log.
-func ShortenDurations(text string) string {
-	return longDuration.ReplaceAllStringFunc(text, func(match string) string {
-		parts := longDuration.FindStringSubmatch(match)
-		d, err := time.ParseDuration(parts[2])
-		if err != nil || d.String() != parts[2] {
-			return match
-		}
-		return parts[1] + formatExactly((d + time.Second - 1).Truncate(time.Second)) + parts[3]
-	})
 }
 
 // formatSetting formats a configured duration without rounding.

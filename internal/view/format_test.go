@@ -14,18 +14,3 @@ func TestDurationOmitsZeroUnits(t *testing.T) {
 		}
 	}
 }
-
-func TestShortenDurations(t *testing.T) {
-	for text, want := range map[string]string{
-		"not reported for 1m39.83s (limit 3s)": "not reported for 1m40s (limit 3s)",
-		"at most 1h0m30s, or 1m0.4s.":          "at most 1h0m30s, or 1m1s.",
-		"on 5m0s-db and 1m0s.example":          "on 5m0s-db and 1m0s.example",
-		"5m0s, then (1h0m0s)":                  "5m, then (1h)",
-		"340ms, 3.24s and 2m04s":               "340ms, 3.24s and 2m04s",
-		"db-1m0s --wait=5m0s 1m0start 1m..s":   "db-1m0s --wait=5m0s 1m0start 1m..s",
-	} {
-		if got := view.ShortenDurations(text); got != want {
-			t.Errorf("%q became %q, want %q", text, got, want)
-		}
-	}
-}

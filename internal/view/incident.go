@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -116,7 +115,7 @@ func EventImpact(e *witnessv1.Event) string {
 	// Only the text has what a switchover has discarded.
 	isSwitchover := EventProcedure(e) == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER
 	if isSwitchover || json.Unmarshal([]byte(e.GetRequest()), &i) != nil || i.OutageMs == 0 {
-		return oldtext.Impact(e.GetCause())
+		return CutImpact(e.GetCause())
 	}
 	i.Measured = true
 	if i.LossMs > 0 || i.LossMore {

@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -261,9 +260,20 @@ func isRecent(t *timestamppb.Timestamp, now *witnessv1.AsOf) bool {
 // the note, whose ages and lag change constantly.
 func ChangeKey(p *witnessv1.Pair) string {
 	return fmt.Sprint(StateOf(p).Word, p.GetPrimary(), p.GetMirror(), p.GetEpoch(), p.GetRight(), p.GetMode(),
-		p.GetProcedure().GetStep(), oldtext.ProgressKey(findHost(p, p.GetMirror()).GetReport().GetEngine().GetStep()),
+		p.GetProcedure().GetStep(), progressKey(findHost(p, p.GetMirror()).GetReport().GetEngine().GetStep()),
 		replicaChangeKey(p))
 }
 
 // Stamp formats the time of a response, by the responding node's clock.
 func (v View) Stamp(a *witnessv1.AsOf) string { return v.formatTime(a.GetAt()) }
+
+// progressKey reduces a step such as "clone 45 % (1.2 of 2.6 GB, ...)" to its name and progress in tenths. Agents
+// report their progress only in this form.
+func progressKey(step string) string {
+	name, rest, _ := strings.Cut(step, " ")
+	percent, _, found := strings.Cut(rest, " %")
+	if n, err := strconv.Atoi(percent); err == nil && found {
+		return fmt.Sprintf("%s %d", name, n/10)
+	}
+	return name
+}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -77,7 +76,7 @@ func formatLimit(q *witnessv1.Procedure, step string) string {
 // StepLine describes a procedure's current step.
 func StepLine(s *witnessv1.ProcedureState) string {
 	q := s.GetProcedure()
-	text := StepName(s) + ": " + cmp.Or(oldtext.Plain(s.GetWaitsFor()), stepMeaning(s))
+	text := StepName(s) + ": " + cmp.Or(s.GetWaitsFor(), stepMeaning(s))
 	if q.GetTimeout() != nil {
 		text += " (" + formatLimit(q, s.GetStep()) + ")"
 	}
@@ -133,7 +132,7 @@ func OutcomeText(o *witnessv1.Outcome) string {
 	if !o.GetDone() {
 		word = "NOT done"
 	}
-	text := word + ": " + cmp.Or(oldtext.Plain(o.GetDetail()), "no detail is known")
+	text := word + ": " + cmp.Or(o.GetDetail(), "no detail is known")
 	if !o.GetDone() && o.GetReason() != "" {
 		text += " (" + o.GetReason() + ")"
 	}

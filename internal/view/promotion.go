@@ -80,7 +80,7 @@ func expectedLoss(a *witnessv1.ExplainPromotionResponse, target string) string {
 	needsRelease := findHost(p, target).GetReport().GetEngine().GetNeedsRelease()
 	lossless := c.GetComplete() && a.GetLossLimit() == nil && !needsRelease
 	armedMirror := target == p.GetMirror() && p.GetRight() == witnessv1.Right_RIGHT_LEASED
-	switch doubt := lossDoubt(p); {
+	switch doubt := p.GetEstimate().GetLossOpen(); {
 	case lossless && doubt == "":
 		return "none"
 	case slices.Contains(findKeepers(p), target):

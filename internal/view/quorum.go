@@ -50,8 +50,8 @@ func (c VoterCount) MayFail() int {
 	return max(0, c.Active-len(c.Unreliable)-c.Needed)
 }
 
-// contactTimeout is the maximum age of a node's last contact if the leader runs an older release, which does not
-// report participation. A healthy node responds several times a second.
+// contactTimeout is the maximum age of a node's last contact if the leader reports no participation for it.
+// A healthy node responds several times a second.
 const contactTimeout = time.Second
 
 // TakesPart reports whether the leader has just seen a node take part in Raft. An API that answers proves nothing.

@@ -65,7 +65,7 @@ func bringBackStep(p *witnessv1.Pair, host, effect string) NextStep {
 
 // wordAdvice returns the steps on which writes or automatic failover depend, and the others.
 func wordAdvice(p *witnessv1.Pair) (urgent, routine []NextStep) {
-	for _, s := range adviceOf(p) {
+	for _, s := range p.GetAdvice().GetSteps() {
 		if s.GetRoutine() {
 			routine = append(routine, wordStep(p, s))
 			continue

@@ -69,7 +69,7 @@ func TestWordingOfSteps(t *testing.T) {
 		lossyStep(protocol.AdviseResume, ""):                 `^MAY LOSE COMMITS: `,
 		safeStep(protocol.AdviceBringBack, "new_one", "db2"): `^bring db2 back`,
 	} {
-		got := view.Diagnose(nodetest.Pair("sales", nodetest.Exposed, advised(step)), nil).Remedy()
+		got := view.Diagnose(nodetest.ServedPair("sales", nodetest.Exposed, advised(step)), nil).Remedy()
 		if !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("%v: got %q, want %s", step, got, want)
 		}
@@ -84,23 +84,8 @@ func TestDelayedBestCopyIsNotToBePromoted(t *testing.T) {
 	}
 }
 
-func TestEarlierNodesGetNoAdviceThatLosesCommits(t *testing.T) {
-	diverged := nodetest.Pair("diverged", nodetest.Exposed)
-	diverged.Hosts[1].Report.KeepsCommits = true
-	if remedy := view.FailoverRemedy(diverged); !strings.HasPrefix(remedy, "keeping either") {
-		t.Errorf("neither copy may be recommended: %s", remedy)
-	}
-	for _, p := range append(pairsInTrouble(), diverged) {
-		p.Advice = nil
-		remedy := view.Diagnose(p, nil).Remedy()
-		if regexp.MustCompile(`MAY LOSE|--force|pair adopt|pair reclone`).MatchString(remedy) {
-			t.Errorf("%s: %s", p.GetName(), remedy)
-		}
-	}
-}
-
 func TestWarningWithoutCommandGetsNone(t *testing.T) {
-	p := nodetest.Pair("sales", advised())
+	p := nodetest.ServedPair("sales", advised())
 	p.Hosts[0].Report.Engine.Warning = "a rewind is impossible"
 	p.Hosts[0].Report.Engine.Warnings = []*witnessv1.Warning{{
 		Host: "db1", Severity: witnessv1.Severity_SEVERITY_WARNING, Text: "a rewind is impossible", Remedy: "restart it",
@@ -115,7 +100,8 @@ func TestKnownLossStepNamesItsHostOnce(t *testing.T) {
 		"to arm the pair again, fix that (run on db1)": {Command: "psql", CommandHost: "db1"},
 		"to arm the pair again, remove it (on db1)":    {Remedy: "remove it"},
 	} {
-		p := nodetest.Pair("sales", nodetest.Exposed, advised(safeStep(protocol.AdviceFix, protocol.AdviseFixKnownLoss, "db1")))
+		p := nodetest.ServedPair("sales", nodetest.Exposed,
+			advised(safeStep(protocol.AdviceFix, protocol.AdviseFixKnownLoss, "db1")))
 		w.Code, w.Host, w.Severity = "binlog_filter", "db1", witnessv1.Severity_SEVERITY_CRITICAL
 		p.Hosts[0].Report.Engine.Warnings = []*witnessv1.Warning{w}
 		if got := view.Diagnose(p, nil).Remedy(); !strings.HasPrefix(got, want) {

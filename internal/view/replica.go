@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -112,7 +111,7 @@ func replicaStatus(p *witnessv1.Pair, c *witnessv1.ReplicaState) (state table.Ce
 	default:
 		state = table.Cell{Text: "not replicating", Style: table.Bad}
 	}
-	if text := hostError(h); text != "" {
+	if text := Complaint(h); text != "" {
 		detail = joinClauses(detail, "error: "+text)
 	}
 	return state, joinClauses(detail, findSickness(h).GetText())
@@ -173,7 +172,7 @@ func replicaChangeKey(p *witnessv1.Pair) string {
 	for _, c := range p.GetReplicas() {
 		state, _ := replicaStatus(p, c)
 		r := c.GetHost().GetReport()
-		progress := oldtext.ProgressKey(r.GetEngine().GetStep())
+		progress := progressKey(r.GetEngine().GetStep())
 		keys = append(keys, fmt.Sprint(ReplicaHost(c), state, progress, r.GetComplaint() != ""))
 	}
 	return strings.Join(keys, " ")

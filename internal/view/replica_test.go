@@ -14,7 +14,7 @@ import (
 )
 
 func withReplicas(changes ...func(*witnessv1.Pair)) *witnessv1.Pair {
-	return nodetest.Pair("sales", slices.Insert(changes, 0, nodetest.Replicas)...)
+	return nodetest.ServedPair("sales", slices.Insert(changes, 0, nodetest.Replicas)...)
 }
 
 func reportOf(p *witnessv1.Pair, replica string) *witnessv1.PairReport {
@@ -38,7 +38,7 @@ func breakReplicas(p *witnessv1.Pair) {
 }
 
 func TestReplicaScreens(t *testing.T) {
-	all := []*witnessv1.Pair{nodetest.Pair("plain")}
+	all := []*witnessv1.Pair{nodetest.ServedPair("plain")}
 	for name, p := range map[string]*witnessv1.Pair{
 		"healthy":     withReplicas(nodetest.SiteArmed),
 		"unhealthy":   withReplicas(nodetest.SiteArmed, breakReplicas),
@@ -66,8 +66,7 @@ func TestReplicaTroubleOnlyWarns(t *testing.T) {
 }
 
 func TestServingReplicaIsSecondPrimary(t *testing.T) {
-	p := withReplicas()
-	reportOf(p, "db4").Serving = true
+	p := withReplicas(func(p *witnessv1.Pair) { reportOf(p, "db4").Serving = true })
 	if got := view.StateOf(p); got.Level != view.Split || !strings.HasPrefix(got.Note, "db4 ") {
 		t.Errorf("got %+v, want db4 as a second primary", got)
 	}
@@ -82,7 +81,7 @@ func TestCommitsWaitOnEveryScreen(t *testing.T) {
 	attaching := func(p *witnessv1.Pair) { p.Hosts[1].Fresh, p.EpochChanged = true, nodetest.Ago(0) }
 	done := &witnessv1.Outcome{Done: true, Procedure: &witnessv1.Procedure{Kind: switchover, Target: "db1"}}
 	for state, p := range map[string]*witnessv1.Pair{
-		"no replicas": nodetest.Pair("sales", nodetest.CommitsWait),
+		"no replicas": nodetest.ServedPair("sales", nodetest.CommitsWait),
 		"paused":      withReplicas(nodetest.Paused, nodetest.CommitsWait),
 		"procedure":   withReplicas(nodetest.CommitsWait, nodetest.UnderWay(switchover, release)),
 		"still armed": withReplicas(nodetest.CommitsWait, stillArmed),
@@ -119,7 +118,6 @@ func TestReplicaRemedies(t *testing.T) {
 		{"only remote spares", withReplicas(nodetest.Silent("db5", time.Hour), nodetest.MirrorLost),
 			"commits cross sites (run here): witnessctl pair replace-mirror sales --host db3"},
 		{"leader lost with the site", withReplicas(nodetest.SiteLost, nodetest.NeverHeard), "--to db4 --dry-run"},
-		{"older witness", withReplicas(nodetest.SiteLost, func(p *witnessv1.Pair) { p.Copies = nil }), "--to REPLICA --dry-run"},
 		{"primary is alive", withReplicas(nodetest.SiteLost, func(p *witnessv1.Pair) { reportOf(p, "db3").HearsPartner = true }),
 			"db3 still reaches it"},
 		{"replica ranked first", withReplicas(nodetest.Exposed, primaryLost, func(p *witnessv1.Pair) {

@@ -32,7 +32,7 @@ func hasIncompleteBinlog(p *witnessv1.Pair, name string) bool {
 
 // prefersPrimary reports whether the witness advises keeping an older primary, although no position shows its lead.
 func prefersPrimary(p *witnessv1.Pair) bool {
-	return slices.ContainsFunc(adviceOf(p), func(s *witnessv1.AdviceStep) bool {
+	return slices.ContainsFunc(p.GetAdvice().GetSteps(), func(s *witnessv1.AdviceStep) bool {
 		return protocol.AdviceCode(s.GetCode()) == protocol.AdviseKeepOlderPrimary && s.GetOther() != ""
 	})
 }
@@ -93,7 +93,7 @@ func olderCause(p *witnessv1.Pair) string {
 
 // Options lists the operator's choices while a host is older than the pair; none if the pair recovers by itself.
 func Options(p *witnessv1.Pair) (options []Option) {
-	steps := adviceOf(p)
+	steps := p.GetAdvice().GetSteps()
 	offersChoice := func(s *witnessv1.AdviceStep) bool {
 		codes := []protocol.AdviceCode{protocol.AdviseBringBackDisks, protocol.AdviseRecloneKeeper,
 			protocol.AdviseFixReclone, protocol.AdviseCheckCopies}

@@ -11,7 +11,7 @@ import (
 
 func TestPausedPairShowsSavedData(t *testing.T) {
 	for _, code := range []string{"saved_data", "diverged_data_kept"} {
-		p := nodetest.Pair("sales", nodetest.Paused)
+		p := nodetest.ServedPair("sales", nodetest.Paused)
 		p.Hosts[1].Report.Engine.Warnings = []*witnessv1.Warning{{Host: "db2", Code: code, Text: "23 commits are saved"}}
 		if s := view.StateOf(p); !strings.HasSuffix(s.Note, "(ann@desk); db2: 23 commits are saved") {
 			t.Errorf("%s: %+v", code, s)
@@ -20,7 +20,7 @@ func TestPausedPairShowsSavedData(t *testing.T) {
 }
 
 func TestChoicesNameMirrorWithUnknownEnd(t *testing.T) {
-	p := nodetest.Pair("sales", nodetest.OlderPrimary)
+	p := nodetest.ServedPair("sales", nodetest.OlderPrimary)
 	p.Copies[0].Promotable, p.Copies[0].Exact, p.Copies[0].Uncertain = false, false, "db3"
 	p.Copies = append([]*witnessv1.CopyState{{Host: "db3", Promotable: true}}, p.GetCopies()...)
 	p.Advice.Steps[1].Host = "db3"

@@ -21,14 +21,14 @@ func withFenceFallback(p *witnessv1.Pair) {
 }
 
 func TestOlderAgentWithoutFenceIsNamedButEndsAWait(t *testing.T) {
-	p := nodetest.Pair("sales", withFenceFallback)
+	p := nodetest.ServedPair("sales", withFenceFallback)
 	if s := view.StateOf(p); s.Word != "at risk" || !strings.Contains(s.Note, "fence") || !view.Settled(p) {
 		t.Errorf("got %+v, settled %t; want a settled pair that is at risk", s, view.Settled(p))
 	}
 }
 
 func TestStartingAgentIsUnknown(t *testing.T) {
-	p := nodetest.Pair("sales", func(p *witnessv1.Pair) {
+	p := nodetest.ServedPair("sales", func(p *witnessv1.Pair) {
 		p.Condition = &witnessv1.Condition{
 			Service: witnessv1.ServiceState_SERVICE_STATE_UNKNOWN, Protection: witnessv1.ProtectionState_PROTECTION_STATE_UNKNOWN,
 			Detail: "the agent of db1 has just started",

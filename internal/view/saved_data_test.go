@@ -11,7 +11,7 @@ import (
 
 // Scripts that wait for an armed pair must finish after a forced failover, but its operator must see the loss.
 func TestSavedCommitsPutNoPairAtRisk(t *testing.T) {
-	p := nodetest.Pair("sales")
+	p := nodetest.ServedPair("sales")
 	e := p.GetHosts()[1].GetReport().GetEngine()
 	e.Warnings = []*witnessv1.Warning{
 		{Host: "db2", Code: "saved_data", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Text: "23 commits are saved"},
@@ -28,14 +28,14 @@ func TestSavedCommitsPutNoPairAtRisk(t *testing.T) {
 
 // After a site failover, the former primary is a replica, and the pair is outside its preferred site.
 func TestSavedCommitsOfReplicaComeFirst(t *testing.T) {
-	p := nodetest.Pair("sales")
+	p := nodetest.ServedPair("sales")
 	p.Condition = &witnessv1.Condition{
 		Service: witnessv1.ServiceState_SERVICE_STATE_SERVING, Protection: witnessv1.ProtectionState_PROTECTION_STATE_READY,
 		Warnings: []*witnessv1.Warning{
 			{Host: "db1", Code: "outside_sites", Severity: witnessv1.Severity_SEVERITY_WARNING, Text: "not in the north"},
 		},
 	}
-	former := nodetest.Pair("other").GetHosts()[1]
+	former := nodetest.ServedPair("other").GetHosts()[1]
 	former.Host = "db3"
 	former.GetReport().GetEngine().Warnings = []*witnessv1.Warning{
 		{Host: "db3", Code: "saved_data", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Text: "23 commits are saved"},

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -90,10 +89,8 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 		row("replication", Replication(p).Text)
 	}
 	row("policy", policyText(p))
-	if p.GetPolicy().GetRto() != nil { // older nodes send no targets
-		row("RTO", rtoText(p))
-		row("RPO", rpoText(p))
-	}
+	row("RTO", rtoText(p))
+	row("RPO", rpoText(p))
 	if p.GetCost() != nil {
 		row("last outage", v.lastOutageText(p))
 	}
@@ -181,7 +178,7 @@ func (v View) lastProcedureText(o *witnessv1.Outcome, now *witnessv1.AsOf) strin
 			done += " (" + o.GetReason() + ")"
 		}
 	}
-	return fmt.Sprintf("%s (%s) %s: %s; ended %s%s", procedureTitle(q), q.GetId(), done, oldtext.Plain(o.GetDetail()),
+	return fmt.Sprintf("%s (%s) %s: %s; ended %s%s", procedureTitle(q), q.GetId(), done, o.GetDetail(),
 		v.formatTimeAgo(o.GetEnded(), now), requestedBy(q.GetBy(), q.GetReason()))
 }
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -315,7 +314,7 @@ func agentCell(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	if a == nil {
 		return table.Cell{Text: "not connected", Style: table.Warn}
 	}
-	text := cmp.Or(oldtext.Version(a.GetVersion()), "unknown version")
+	text := cmp.Or(a.GetVersion(), "unknown version")
 	if a.GetHttpAddress() != "" {
 		text += ", http " + a.GetHttpAddress()
 	}

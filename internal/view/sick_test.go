@@ -26,7 +26,8 @@ func TestSickHostTellsItsEffect(t *testing.T) {
 		{0, "cpu_steal", "can write to db1, but their commits are slow"},
 		{1, "link_lossy", "can write to db1, but their commits are slow"},
 	} {
-		d := view.Diagnose(nodetest.Pair("sales", func(p *witnessv1.Pair) { makeSick(p.Hosts[tt.host], tt.code) }), nil)
+		sick := nodetest.ServedPair("sales", func(p *witnessv1.Pair) { makeSick(p.Hosts[tt.host], tt.code) })
+		d := view.Diagnose(sick, nil)
 		if d.Healthy() || d.Clients != tt.want {
 			t.Errorf("%s: got %+v, want that clients %s", tt.code, d, tt.want)
 		}
@@ -43,7 +44,7 @@ func TestSickReplicaNeedsAttention(t *testing.T) {
 
 func TestSwitchoverFromSickDiskIsAnnounced(t *testing.T) {
 	for code, want := range map[string]bool{"disk_slow": true, "cpu_steal": false} {
-		p := nodetest.Pair("sales", func(p *witnessv1.Pair) { makeSick(p.Hosts[0], code) })
+		p := nodetest.ServedPair("sales", func(p *witnessv1.Pair) { makeSick(p.Hosts[0], code) })
 		if text := (view.View{}).Beforehand(p, ""); strings.Contains(text, "killed") != want {
 			t.Errorf("%s: %q", code, text)
 		}
@@ -54,7 +55,7 @@ func TestAdviceNamesTheSickDisk(t *testing.T) {
 	for code, kind := range map[string]witnessv1.AdviceKind{
 		"repair_disk": witnessv1.AdviceKind_ADVICE_KIND_FIX, "bring_back_standby": witnessv1.AdviceKind_ADVICE_KIND_BRING_BACK,
 	} {
-		p := nodetest.Pair("sales", func(p *witnessv1.Pair) {
+		p := nodetest.ServedPair("sales", func(p *witnessv1.Pair) {
 			makeSick(p.Hosts[1], "state_dir_hung")
 			p.Right, p.FailoverReady = witnessv1.Right_RIGHT_SOLE, false
 			p.Advice = &witnessv1.Advice{Steps: []*witnessv1.AdviceStep{{Kind: kind, Code: code, Host: "db2", Lossless: true}}}

@@ -10,7 +10,7 @@ import (
 // response does not show that.
 func Since(p *witnessv1.Pair) time.Time {
 	at := p.GetAsOf().GetAt().AsTime()
-	c := conditionOf(p)
+	c := p.GetCondition()
 	s := StateOf(p)
 	switch a := runningProcedure(p); {
 	case a != nil && s.Word == activityState(p, a).Word:

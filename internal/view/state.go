@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -74,7 +73,7 @@ func stateOf(p *witnessv1.Pair) State {
 		return State{"restored", Problem, cmp.Or(firstOverdueHost(p), p.GetFailoverBlocked().GetDetail(),
 			"waiting for the epoch files of "+bothOrAll(p)+" agents")}
 	case witnessv1.Stage_STAGE_REMOVED:
-		return State{"removed", Attention, oldtext.Plain(p.GetLast().GetDetail())}
+		return State{"removed", Attention, p.GetLast().GetDetail()}
 	default:
 	}
 	if p.GetAsOf().GetStale() {
@@ -108,7 +107,7 @@ func watchedState(p *witnessv1.Pair) (State, bool) {
 // outageState words the condition's service, and returns false if there is nothing wrong with it. A procedure that has
 // stopped the primary gives the outage its name.
 func outageState(p *witnessv1.Pair) (State, bool) {
-	c := conditionOf(p)
+	c := p.GetCondition()
 	primary := findHost(p, p.GetPrimary())
 	if c.GetService() == serviceSplit {
 		return State{"TWO PRIMARIES", Split, c.GetSecondWriter() + " also reports that it accepts writes"}, true
@@ -134,7 +133,7 @@ func outageState(p *witnessv1.Pair) (State, bool) {
 		return State{"forming", Attention, p.GetPrimary() + " is starting to accept writes"}, true
 	}
 	return State{"no primary serving", Outage,
-		cmp.Or(hostError(primary), primary.GetReport().GetEngine().GetStep(),
+		cmp.Or(Complaint(primary), primary.GetReport().GetEngine().GetStep(),
 			p.GetPrimary()+" is reporting, but accepts no writes")}, true
 }
 
@@ -153,10 +152,10 @@ func servingState(p *witnessv1.Pair) State {
 		busy.Note = joinClauses(busy.Note, warningNote(findLoss(p)), trouble)
 	case !mirror.GetFresh() && !p.GetAsOf().GetStale():
 		busy.Level, busy.Note = s.Level, busy.Note+"; "+overdueText(mirror, p.GetMirror())
-	case conditionOf(p).GetProtection() == protectionExposed:
+	case p.GetCondition().GetProtection() == protectionExposed:
 		busy.Level = s.Level
 		busy.Note = busy.Note + "; exposed"
-	case conditionOf(p).GetProtection() == protectionPaused:
+	case p.GetCondition().GetProtection() == protectionPaused:
 		busy.Note += "; " + s.Word
 	}
 	return busy
@@ -164,7 +163,7 @@ func servingState(p *witnessv1.Pair) State {
 
 // protectionState words the condition's protection, and returns false for a pair that is shown as armed.
 func protectionState(p *witnessv1.Pair) (State, bool) {
-	switch c := conditionOf(p); {
+	switch c := p.GetCondition(); {
 	case c.GetProtection() == protectionPaused && p.GetMode() == witnessv1.Mode_MODE_OBSERVE:
 		return State{"observing", Attention, joinClauses(pausedBy(p), warningNote(findSavedData(p)))}, true
 	case c.GetProtection() == protectionPaused:
@@ -172,7 +171,7 @@ func protectionState(p *witnessv1.Pair) (State, bool) {
 	case c.GetProtection() == protectionExposed:
 		return State{"exposed", Problem, joinClauses(cmp.Or(plannedExposure(p), exposureCause(p)), spareCountdown(p))}, true
 	case c.GetProtection() == protectionNotReady:
-		return State{"not ready", Problem, oldtext.Plain(c.GetDetail())}, true
+		return State{"not ready", Problem, c.GetDetail()}, true
 	case c.GetProtection() == protectionAtRisk, c.GetProtection() == protectionUnknown && Critical(p) != "":
 		return State{"at risk", Problem, cmp.Or(Critical(p), c.GetDetail())}, true
 	}
@@ -279,13 +278,10 @@ func Complaint(h *witnessv1.HostState) string {
 	return h.GetReport().GetComplaint()
 }
 
-// hostError returns the error that a host reports, or "".
-func hostError(h *witnessv1.HostState) string { return oldtext.HostError(Complaint(h)) }
-
 // firstHostError returns the first error that a host reports, or "".
 func firstHostError(p *witnessv1.Pair) string {
 	for _, h := range p.GetHosts() {
-		if c := hostError(h); c != "" {
+		if c := Complaint(h); c != "" {
 			return h.GetHost() + ": " + c
 		}
 	}
@@ -315,16 +311,10 @@ func blockedSuffix(p *witnessv1.Pair) string {
 const reasonNotAutomatic = "MODE_NOT_AUTOMATIC"
 
 // Blocked describes what prevents a failover.
-func Blocked(p *witnessv1.Pair) string {
-	b := p.GetFailoverBlocked()
-	if b.GetReason() == reasonNotAutomatic && p.GetMode() == witnessv1.Mode_MODE_MANUAL {
-		return "the pair is paused" // older nodes word this differently
-	}
-	return blockedText(b)
-}
+func Blocked(p *witnessv1.Pair) string { return blockedText(p.GetFailoverBlocked()) }
 
 func blockedText(b *witnessv1.Precondition) string {
-	return cmp.Or(oldtext.Plain(b.GetDetail()), b.GetReason(), "the witness gives no reason")
+	return cmp.Or(b.GetDetail(), b.GetReason(), "the witness gives no reason")
 }
 
 // checkFailed reports whether only a readiness check has failed. A failover would still be attempted.
@@ -343,7 +333,7 @@ func exposureCause(p *witnessv1.Pair) string {
 	case m.GetFresh() && e.GetStep() != "":
 		// The recovery step is more informative than the error, which remains until the step succeeds.
 		text := p.GetMirror() + ": " + e.GetStep()
-		if before := hostError(m); before != "" {
+		if before := Complaint(m); before != "" {
 			text += "; last error: " + before
 		}
 		return text

@@ -15,10 +15,11 @@ func TestRecloneOfReplicaHidesNothing(t *testing.T) {
 		"exposed":             func(p *witnessv1.Pair) { p.Right = witnessv1.Right_RIGHT_SOLE },
 		"primary unreachable": func(p *witnessv1.Pair) { p.GetHosts()[0].Fresh = false },
 	} {
-		p := withReplicas(change)
-		p.Procedure = &witnessv1.Procedure{
-			Kind: witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE, Target: view.AllHosts(p)[2].GetHost(),
-		}
+		p := withReplicas(change, func(p *witnessv1.Pair) {
+			p.Procedure = &witnessv1.Procedure{
+				Kind: witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE, Target: view.AllHosts(p)[2].GetHost(),
+			}
+		})
 		if got := view.StateOf(p).Word; got != want {
 			t.Errorf("state %q, want %q", got, want)
 		}
@@ -88,8 +89,7 @@ func TestOneConditionHidesNoOther(t *testing.T) {
 			p.Procedure = &witnessv1.Procedure{Kind: witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE, Target: "db3"}
 		},
 	} {
-		p := withReplicas()
-		change(p)
+		p := withReplicas(change)
 		if text := (view.View{Zone: time.UTC}).Summary(p); !strings.Contains(text, want) {
 			t.Errorf("%q is missing in\n%s", want, text)
 		}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -83,7 +82,7 @@ func Versions(s *witnessv1.GetStatusResponse) table.Cell {
 	var versions []string
 	nodes := map[string][]string{}
 	for _, n := range s.GetNodes() {
-		if version := cmp.Or(oldtext.Version(n.GetVersion()), "an unknown version"); n.GetReachable() {
+		if version := cmp.Or(n.GetVersion(), "an unknown version"); n.GetReachable() {
 			if nodes[version] == nil {
 				versions = append(versions, version)
 			}
@@ -109,20 +108,8 @@ func Versions(s *witnessv1.GetStatusResponse) table.Cell {
 	return table.Cell{Text: text, Style: style}
 }
 
-const (
-	// defaultRenewalMargin is how long before expiry to warn if an older node sends no renewal time.
-	defaultRenewalMargin = 30 * 24 * time.Hour
-	// maxCertWarningHosts limits the hosts that a certificate warning names.
-	maxCertWarningHosts = 5
-)
-
-// renewBy returns when a node's certificate is due for renewal.
-func renewBy(n *witnessv1.NodeStatus) time.Time {
-	if by := n.GetCertificateRenewBy(); by != nil {
-		return by.AsTime()
-	}
-	return n.GetCertificateExpires().AsTime().Add(-defaultRenewalMargin)
-}
+// maxCertWarningHosts limits the hosts that a certificate warning names.
+const maxCertWarningHosts = 5
 
 // renderLines renders one cell per line.
 func (v View) renderLines(list []table.Cell) string {
@@ -174,7 +161,7 @@ func nodeCertificateWarnings(s *witnessv1.GetStatusResponse, n *witnessv1.NodeSt
 	case n.GetCertificateExpires() == nil, expiresWithCA(s, n):
 	case left <= 0:
 		add(table.Bad, "the certificate of "+n.GetId()+" has expired: new connections fail")
-	case s.GetAt().AsTime().After(renewBy(n)):
+	case s.GetAt().AsTime().After(n.GetCertificateRenewBy().AsTime()):
 		add(table.Warn, "the certificate of "+n.GetId()+" expires in "+Duration(left))
 	}
 	return list

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/clientconfig"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -53,20 +52,14 @@ func (v View) summaryFacts(p *witnessv1.Pair, d Diagnosis) []Fact {
 	if p.GetEpoch() > 0 {
 		rows.addText("epoch", fmt.Sprintf("%d since %s", p.GetEpoch(), v.formatTimeAgo(p.GetEpochChanged(), p.GetAsOf())))
 	}
-	listed := p.GetCondition() != nil // Safeguards has a row for each running operation
-	switch q, last := p.GetProcedure(), p.GetLast(); {
-	case q != nil && !listed:
-		rows.addText("procedure", v.runningProcedureText(p))
-	case q != nil, last == nil:
+	switch last := p.GetLast(); {
+	case p.GetProcedure() != nil, last == nil: // Safeguards has a row for each running operation
 	case last.GetDone():
 		rows.addText("last done", v.lastProcedureText(last, p.GetAsOf()))
 	case last.GetReason() == reasonAborted:
 		rows.addText("ended early", v.lastProcedureText(last, p.GetAsOf()))
 	default:
 		rows.addText("last failed", v.lastProcedureText(last, p.GetAsOf()))
-	}
-	if d := p.GetDrill(); d != nil && !listed {
-		rows.addText("drill", v.Drill(d, p.GetAsOf()))
 	}
 	if n := len(DatabasesOf(p, Choice{})); n > 0 {
 		rows.addText("databases", fmt.Sprintf("%d; list them with --databases", n))
@@ -81,7 +74,7 @@ func (v View) summaryFacts(p *witnessv1.Pair, d Diagnosis) []Fact {
 	}
 	for _, c := range p.GetReplicas() {
 		// A replica's error is in its own row, and its fencing note usually repeats the primary's.
-		shown := hostError(c.GetHost()) + findHost(p, p.GetPrimary()).GetReport().GetFenceNote()
+		shown := Complaint(c.GetHost()) + findHost(p, p.GetPrimary()).GetReport().GetFenceNote()
 		rows.addHostNotes(p, c.GetHost(), shown)
 	}
 	if d.Level > Outage {
@@ -101,7 +94,7 @@ func (l *factList) addHostNotes(p *witnessv1.Pair, h *witnessv1.HostState, shown
 	if !h.GetFresh() {
 		return
 	}
-	add("error", "", table.Cell{Text: hostError(h), Style: table.Bad})
+	add("error", "", table.Cell{Text: Complaint(h), Style: table.Bad})
 	if c := appliedCell(p, h); c.Style != table.Plain {
 		add("settings", "", c)
 	}
@@ -242,7 +235,7 @@ func softwareText(p *witnessv1.Pair) string {
 	}
 	return fmt.Sprintf("%s version %s; agent version %s", cmp.Or(findMember(p, p.GetPrimary()).GetEngine(), "database"),
 		versions(primary.GetReport().GetEngine().GetServerVersion(), mirror.GetReport().GetEngine().GetServerVersion()),
-		versions(oldtext.Version(primary.GetAgent().GetVersion()), oldtext.Version(mirror.GetAgent().GetVersion())))
+		versions(primary.GetAgent().GetVersion(), mirror.GetAgent().GetVersion()))
 }
 
 // ConnectionString returns the libpq connection string of a PostgreSQL pair, with every host that can become its

@@ -11,7 +11,7 @@ import (
 )
 
 func TestConnectionStringMatchesClientConfig(t *testing.T) {
-	p := nodetest.Pair("sales")
+	p := nodetest.ServedPair("sales")
 	p.Policy.Lease.Seconds = 12
 	full, err := clientconfig.Driver(clientconfig.Pair{
 		Engine: enginePostgres, Database: "sales", Lease: p.GetPolicy().GetLease().AsDuration(),
@@ -36,7 +36,7 @@ func TestConnectionString(t *testing.T) {
 		{"db2:3306", "mariadb", "kernel", ""},
 		{"", "postgres", "kernel", ""},
 	} {
-		p := nodetest.Pair("sales")
+		p := nodetest.ServedPair("sales")
 		p.Members[1].ServiceAddress, p.Members[1].Engine, p.Hosts[1].Report.FenceLevel = tt.address, tt.engine, tt.fence
 		if got := ConnectionString(p); got != tt.want {
 			t.Errorf("%+v: got %q", tt, got)
@@ -45,7 +45,7 @@ func TestConnectionString(t *testing.T) {
 }
 
 func TestReplicationLagInSeconds(t *testing.T) {
-	p := nodetest.Pair("sales", nodetest.Exposed)
+	p := nodetest.ServedPair("sales", nodetest.Exposed)
 	e := p.GetHosts()[0].GetReport().GetEngine()
 	e.Lacks, e.LacksMore = p.GetEstimate().GetLoss(), true
 	if got, want := Replication(p).Text, "asynchronous; lag 12.0 MB, at least 6m10s"; got != want {
@@ -56,7 +56,9 @@ func TestReplicationLagInSeconds(t *testing.T) {
 func TestRemedyNamesBothUnreachableHosts(t *testing.T) {
 	p := nodetest.Pair("sales", nodetest.Blocked("MIRROR_SILENT", "db2 has not reported"))
 	p.Hosts[0].Fresh, p.Hosts[1].Fresh = false, false
-	if got, want := FailoverRemedy(p), "or bring db2 back"; !strings.HasPrefix(got, "bring db1 back") || !strings.Contains(got, want) {
+	const want = "or bring db2 back"
+	got := FailoverRemedy(nodetest.Served(p))
+	if !strings.HasPrefix(got, "bring db1 back") || !strings.Contains(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -69,14 +71,14 @@ func TestSummaryKeepsCriticalWarnings(t *testing.T) {
 			&witnessv1.Warning{Host: "db2", Code: "minor", Severity: witnessv1.Severity_SEVERITY_WARNING},
 			&witnessv1.Warning{Host: "db2", Code: "major", Text: strings.Repeat("x", i), Severity: witnessv1.Severity_SEVERITY_CRITICAL})
 	}
-	got := View{Zone: time.UTC}.Summary(p)
+	got := View{Zone: time.UTC}.Summary(nodetest.Served(p))
 	if strings.Count(got, "CRITICAL") != 4 || !strings.Contains(got, "4 more (minor)") || strings.Contains(got, "ready:") {
 		t.Errorf("got\n%s", got)
 	}
 }
 
 func TestSummaryShowsAnErrorOnce(t *testing.T) {
-	const cause, remedy = "cannot follow db1: unknown variable 'no_such_option'", "fix that cause"
+	const cause, remedy = "cannot replicate from db1: unknown variable 'no_such_option'", "fix that cause"
 	p := nodetest.Pair("sales", nodetest.Exposed)
 	report := p.Hosts[1].Report
 	report.Complaint, report.Engine.Following, report.Engine.Warning = cause+"; retrying", false, cause
@@ -84,13 +86,14 @@ func TestSummaryShowsAnErrorOnce(t *testing.T) {
 		Host: "db2", Severity: witnessv1.Severity_SEVERITY_WARNING, Code: "repair_blocked", Text: cause, Remedy: remedy,
 	}}
 	v := View{Zone: time.UTC}
-	if got := v.Summary(p); strings.Count(got, "no_such_option") != 1 || !strings.Contains(got, remedy) {
+	got := v.Summary(nodetest.Served(p))
+	if strings.Count(got, "no_such_option") != 1 || !strings.Contains(got, remedy) {
 		t.Errorf("got\n%s", got)
 	}
 }
 
 func TestSummaryShowsTheLastFailover(t *testing.T) {
-	p := nodetest.Pair("sales")
+	p := nodetest.ServedPair("sales")
 	p.Last = &witnessv1.Outcome{Done: true, Detail: "no loss is known", Ended: nodetest.Ago(time.Hour),
 		Procedure: nodetest.Procedure(witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER, 0)}
 	for _, want := range []string{"last done    failover to db2", "no loss is known", "2026-11-23 11:00:00"} {

@@ -29,22 +29,12 @@ func rpoText(p *witnessv1.Pair) string {
 	text := "unknown"
 	switch {
 	case e == nil:
-	case e.GetLoss().AsDuration() == 0 && lossDoubt(p) == "":
+	case e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "":
 		text = "zero: no acknowledged commit would be lost"
 	default:
-		text = estimateText(target, e.GetLoss(), lossDoubt(p), "a failover now would lose the commits of about ")
+		text = estimateText(target, e.GetLoss(), e.GetLossOpen(), "a failover now would lose the commits of about ")
 	}
 	return text + " (alert threshold " + formatSetting(target) + ")"
-}
-
-// lossDoubt returns why a failover may lose more than the estimate, or "".
-func lossDoubt(p *witnessv1.Pair) string {
-	e := p.GetEstimate()
-	ignoresWarnings := p.GetAdvice() == nil // as a node of an earlier release does
-	if ignoresWarnings && e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "" && Critical(p) != "" {
-		return "there is a critical warning"
-	}
-	return e.GetLossOpen()
 }
 
 func estimateText(target, guess *durationpb.Duration, open, would string) string {

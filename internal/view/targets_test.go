@@ -29,7 +29,7 @@ func TestTargets(t *testing.T) {
 		{&witnessv1.Estimate{Outage: short, OutageOpen: "why", Loss: long, LossOpen: "why"}, "at least 4.0s now: why (target 5m)",
 			"at least 7m now: why; BEYOND THE TARGET (alert threshold 5m)"},
 	} {
-		p := nodetest.Pair("sales", func(p *witnessv1.Pair) { p.Estimate = test.estimate })
+		p := nodetest.ServedPair("sales", func(p *witnessv1.Pair) { p.Estimate = test.estimate })
 		if rtoText(p) != test.rto || rpoText(p) != test.rpo {
 			t.Errorf("%v: got\n%s\n%s\nwant\n%s\n%s", test.estimate, rtoText(p), rpoText(p), test.rto, test.rpo)
 		}
@@ -54,7 +54,7 @@ func TestLost(t *testing.T) {
 }
 
 func TestStepWithoutLimitNamesTheWaitForAHost(t *testing.T) {
-	p := nodetest.Pair("sales", func(p *witnessv1.Pair) { p.Procedure = &witnessv1.Procedure{} })
+	p := nodetest.ServedPair("sales", func(p *witnessv1.Pair) { p.Procedure = &witnessv1.Procedure{} })
 	if got := (View{}).runningProcedureText(p); !strings.Contains(got, "1m for a lost host") {
 		t.Errorf("got %q", got)
 	}

@@ -38,9 +38,9 @@ func withWritesBlocked(p *witnessv1.Pair) {
 	r.Engine.Running, r.Engine.Role = false, "none"
 }
 
-// pairsInEveryState returns a pair in each state.
-func pairsInEveryState() []*witnessv1.Pair {
-	return []*witnessv1.Pair{
+// pairsInEveryState returns a pair in each state, after applying changes to each.
+func pairsInEveryState(changes ...func(*witnessv1.Pair)) []*witnessv1.Pair {
+	all := []*witnessv1.Pair{
 		nodetest.Pair("accounts"),
 		nodetest.Pair("billing", nodetest.Exposed),
 		nodetest.Pair("crm", nodetest.Exposed, nodetest.Silent("db2", 200*time.Second)),
@@ -66,6 +66,13 @@ func pairsInEveryState() []*witnessv1.Pair {
 		}),
 		nodetest.Pair("payroll"),
 	}
+	for i, p := range all {
+		for _, change := range changes {
+			change(p)
+		}
+		all[i] = nodetest.Served(p)
+	}
+	return all
 }
 
 func TestStateOf(t *testing.T) {
@@ -96,30 +103,13 @@ func TestStateOf(t *testing.T) {
 	}
 }
 
-// TestTwoPrimaries: a report from before the epoch changed does not count as a second primary.
-func TestTwoPrimaries(t *testing.T) {
-	p := nodetest.Pair("sales", mirrorServes)
-	p.EpochChanged = nodetest.Ago(time.Second)
-	p.Hosts[1].Age = durationpb.New(1200 * time.Millisecond)
-	if got := view.StateOf(p).Word; got != "armed" {
-		t.Errorf("just after a switchover: got %q, want armed", got)
-	}
-	p.EpochChanged = nodetest.Ago(10 * time.Second)
-	if got := view.StateOf(p).Word; got != "TWO PRIMARIES" {
-		t.Errorf("long after: got %q, want TWO PRIMARIES", got)
-	}
-}
-
 func TestList(t *testing.T) {
-	created := nodetest.Pair("sales", withStage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard)
+	created := nodetest.ServedPair("sales", withStage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard)
 	created.Changed = nodetest.Ago(0)
 	if got := view.StateOf(created).Note; got != "just created; waiting for both agents" {
 		t.Errorf("just created: %s", got)
 	}
-	stale := pairsInEveryState()[:4]
-	for _, p := range stale {
-		nodetest.Recorded(p)
-	}
+	stale := pairsInEveryState(nodetest.Recorded)[:4]
 	colored := plain(100)
 	colored.Screen.Color = true
 	tests := []struct{ name, got string }{
@@ -154,28 +144,29 @@ func TestShow(t *testing.T) {
 	last := func(p *witnessv1.Pair) {
 		q := nodetest.Procedure(switchover, release)
 		p.Last = &witnessv1.Outcome{Procedure: q, Reason: "TIMED_OUT", Ended: nodetest.Ago(time.Hour),
-			Detail: "step release took longer than 30s"}
+			Detail: "step demote took longer than 30s"}
 	}
 	tests := []struct {
 		name string
 		pair *witnessv1.Pair
 	}{
-		{"armed", nodetest.Pair("sales", fenced("watchdog"), last)},
-		{"exposed", nodetest.Pair("sales", nodetest.Exposed, fenced(""))},
-		{"unfenced", nodetest.Pair("sales", withFenceFallback)},
-		{"watchdog", nodetest.Pair("sales", fenced("watchdog"), func(p *witnessv1.Pair) {
+		{"armed", nodetest.ServedPair("sales", fenced("watchdog"), last)},
+		{"exposed", nodetest.ServedPair("sales", nodetest.Exposed, fenced(""))},
+		{"unfenced", nodetest.ServedPair("sales", withFenceFallback)},
+		{"watchdog", nodetest.ServedPair("sales", fenced("watchdog"), func(p *witnessv1.Pair) {
 			p.GetHosts()[1].GetReport().Watchdog = true
 			r := p.GetHosts()[0].GetReport()
 			r.FenceLevel, r.FenceNote = "gate", "the kernel has no nf_tables: load the module, or install a kernel with it"
 		})},
-		{"paused", nodetest.Pair("sales", nodetest.Paused)},
-		{"silent", nodetest.Pair("sales", nodetest.Silent("db1", 90*time.Second),
+		{"paused", nodetest.ServedPair("sales", nodetest.Paused)},
+		{"silent", nodetest.ServedPair("sales", nodetest.Silent("db1", 90*time.Second),
 			nodetest.Blocked("MIRROR_NOT_PROMOTABLE", "db2 cannot be promoted: its disk is full"))},
-		{"shut", nodetest.Pair("sales", withWritesBlocked)},
-		{"switching", nodetest.Pair("sales", nodetest.UnderWay(switchover, promote))},
-		{"unheard", nodetest.Pair("sales", nodetest.NeverHeard, nodetest.Blocked("GRACE", "db1 may hold a lease"))},
-		{"stale", nodetest.Pair("sales", nodetest.Recorded)},
-		{"forming", nodetest.Pair("sales", withStage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard,
+		{"shut", nodetest.ServedPair("sales", withWritesBlocked)},
+		{"switching", nodetest.ServedPair("sales", nodetest.UnderWay(switchover, promote))},
+		{"unheard", nodetest.ServedPair("sales", nodetest.NeverHeard,
+			nodetest.Blocked("GRACE", "db1 may hold a lease"))},
+		{"stale", nodetest.ServedPair("sales", nodetest.Recorded)},
+		{"forming", nodetest.ServedPair("sales", withStage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard,
 			nodetest.Blocked("FORMING", "pair is forming"), func(p *witnessv1.Pair) {
 				p.Epoch, p.EpochChanged, p.Right = 0, nil, witnessv1.Right_RIGHT_SOLE
 			})},
@@ -196,7 +187,7 @@ func TestShow(t *testing.T) {
 
 func TestExplain(t *testing.T) {
 	e := &witnessv1.ExplainPairResponse{
-		Pair: nodetest.Pair("sales", nodetest.Exposed),
+		Pair: nodetest.ServedPair("sales", nodetest.Exposed),
 		Verdicts: []*witnessv1.Verdict{
 			{
 				Question: "would db2 take over if db1 were lost now?",
@@ -217,7 +208,7 @@ func TestExplain(t *testing.T) {
 	nodetest.Golden(t, "explain-verbose.txt", view.View{Verbose: true}.Explain(e))
 	nodetest.Golden(t, "explain-72.txt", plain(72).Explain(e))
 	nodetest.Golden(t, "explain-removed.txt", plain(0).Explain(&witnessv1.ExplainPairResponse{
-		Pair: nodetest.Pair("sales", withStage(witnessv1.Stage_STAGE_REMOVED)),
+		Pair: nodetest.ServedPair("sales", withStage(witnessv1.Stage_STAGE_REMOVED)),
 	}))
 }
 
@@ -262,14 +253,13 @@ func TestStatusVersions(t *testing.T) {
 	status("w1, w2 run v1.2.3 (0123456789ab)")
 	s.Nodes[1].Version = "v1.2.4 (ba9876543210, modified)"
 	status("DIFFERENT VERSIONS: w1 runs v1.2.3 (0123456789ab); w2 runs v1.2.4 (ba9876543210, modified)")
-	s.Nodes[1].Version = "unreleased (a78fe27b1edc)"
-	status("w2 runs v0.3.0 (a78fe27b1edc)")
 }
 
 // TestStatusCertificates checks that both problems of a node are shown.
 func TestStatusCertificates(t *testing.T) {
 	node := func(trouble string, left time.Duration) *witnessv1.NodeStatus {
-		return &witnessv1.NodeStatus{Id: "w1", CertificateTrouble: trouble, CertificateExpires: nodetest.Ago(-left)}
+		return &witnessv1.NodeStatus{Id: "w1", CertificateTrouble: trouble, CertificateExpires: nodetest.Ago(-left),
+			CertificateRenewBy: nodetest.Ago(30*24*time.Hour - left)}
 	}
 	const expired, soon, files = "has expired", "expires in 24h", "have a problem: key and certificate do not fit"
 	const old = "still has a certificate from the old CA"
@@ -412,13 +402,13 @@ func TestLoss(t *testing.T) {
 		pair *witnessv1.Pair
 		want string
 	}{
-		{"armed", nodetest.Pair("sales"), "db2 has every acknowledged commit: replication is synchronous"},
-		{"exposed", nodetest.Pair("sales", nodetest.Exposed, nodetest.Silent("db1", time.Minute)),
+		{"armed", nodetest.ServedPair("sales"), "db2 has every acknowledged commit: replication is synchronous"},
+		{"exposed", nodetest.ServedPair("sales", nodetest.Exposed, nodetest.Silent("db1", time.Minute)),
 			"commits of db1 that db2 lacks may be lost: 12.0 MB when db1 last reported 1m ago, " +
 				"plus any later commits"},
-		{"unheard", nodetest.Pair("sales", nodetest.Exposed, nodetest.NeverHeard),
+		{"unheard", nodetest.ServedPair("sales", nodetest.Exposed, nodetest.NeverHeard),
 			"commits of db1 that db2 lacks may be lost: the amount is unknown, because db1 has not reported to this leader"},
-		{"mirror unheard", nodetest.Pair("sales", nodetest.Exposed, func(p *witnessv1.Pair) {
+		{"mirror unheard", nodetest.ServedPair("sales", nodetest.Exposed, func(p *witnessv1.Pair) {
 			p.Hosts[1] = &witnessv1.HostState{Host: "db2"}
 		}), "commits of db1 that db2 lacks may be lost: the amount is unknown, because db2 has not reported to this leader"},
 	}
@@ -432,7 +422,7 @@ func TestLoss(t *testing.T) {
 // TestChangeOfStep checks that a rejoin is printed once per step and per tenth of its progress.
 func TestChangeOfStep(t *testing.T) {
 	at := func(step string) *witnessv1.Pair {
-		return nodetest.Pair("sales", nodetest.Exposed, func(p *witnessv1.Pair) {
+		return nodetest.ServedPair("sales", nodetest.Exposed, func(p *witnessv1.Pair) {
 			for _, h := range p.GetHosts() {
 				if h.GetHost() == p.GetMirror() {
 					h.GetReport().GetEngine().Step = step
@@ -465,7 +455,7 @@ func TestRemedies(t *testing.T) {
 		"run:\n    witnessctl (x)\n":  {Text: "a rule", Command: "witnessctl (x)"},
 		"a (mend: b); c\n":            {Text: "a (mend: b)", Remedy: "c"},
 	} {
-		p := nodetest.Pair("sales")
+		p := nodetest.ServedPair("sales")
 		w.Host, w.Code = "db2", "x"
 		p.GetHosts()[1].GetReport().GetEngine().Warnings = []*witnessv1.Warning{{Host: "db2", Text: "the diagnosis"}, w}
 		v := plain(60)
@@ -484,7 +474,9 @@ func TestCriticalWarningLeadsList(t *testing.T) {
 		h := risky.GetHosts()[n]
 		h.GetReport().GetEngine().Warnings = []*witnessv1.Warning{{Host: h.GetHost(), Severity: severity, Text: severity.String()}}
 	}
-	list := plain(200).List([]*witnessv1.Pair{nodetest.Pair("a"), nodetest.Pair("b", nodetest.Exposed), risky}, nodetest.AsOf())
+	list := plain(200).List([]*witnessv1.Pair{
+		nodetest.ServedPair("a"), nodetest.ServedPair("b", nodetest.Exposed), nodetest.Served(risky),
+	}, nodetest.AsOf())
 	first := strings.Split(list, "\n")[2]
 	for _, want := range []string{"!", "zebra", "at risk", "db2: SEVERITY_CRITICAL"} {
 		if !strings.Contains(first, want) {

@@ -88,15 +88,9 @@ func sortBySeverity(list []*witnessv1.Warning) []*witnessv1.Warning {
 	return list
 }
 
-// HostWarnings are the warnings in a host's last report. A witness of an earlier release has only one text for all.
+// HostWarnings are the warnings in a host's last report.
 func HostWarnings(h *witnessv1.HostState) []*witnessv1.Warning {
-	e := h.GetReport().GetEngine()
-	if list := e.GetWarnings(); e.GetWarning() == "" || (len(list) > 0 && list[0].GetHost() != "") {
-		return list
-	}
-	return []*witnessv1.Warning{{
-		Code: "other", Severity: witnessv1.Severity_SEVERITY_WARNING, Host: h.GetHost(), Text: e.GetWarning(),
-	}}
+	return h.GetReport().GetEngine().GetWarnings()
 }
 
 // Critical is the first critical warning of primary or mirror with the host's name, or "". A replica's does not

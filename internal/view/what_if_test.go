@@ -27,7 +27,7 @@ func TestWhatIf(t *testing.T) {
 			{Pair: "billing", Fate: down, Reason: "EXPOSED",
 				Detail: "pair is exposed: the mirror may lack acknowledged commits"},
 			{Pair: "crm", Fate: down, Reason: "HOSTS_LOST", Detail: "both hosts are lost"},
-			{Pair: "docs", Fate: unknown, Reason: "PROCEDURE_UNDER_WAY", Detail: "switchover 0a1b-12 is at step release"},
+			{Pair: "docs", Fate: unknown, Reason: "PROCEDURE_UNDER_WAY", Detail: "switchover 0a1b-12 is at step demote"},
 			{Pair: "payroll", Fate: moves, Host: "db2", Outage: durationpb.New(3500 * time.Millisecond)},
 			{Pair: "sales", Fate: serves, Host: "db4", Detail: "commits wait for 2s, then db4 serves alone"},
 			{Pair: "stock", Fate: serves, Host: "db4"},
@@ -55,7 +55,7 @@ func TestWhatIf(t *testing.T) {
 
 // TestPlaces checks that locations and shared failure domains are shown.
 func TestPlaces(t *testing.T) {
-	p := nodetest.Pair("payroll", func(p *witnessv1.Pair) {
+	p := nodetest.ServedPair("payroll", func(p *witnessv1.Pair) {
 		p.Members[0].Place, p.Members[1].Place = []string{"rack=4", "site=north"}, []string{"rack=4", "site=north"}
 		p.SharedPlaces = []string{"rack=4"}
 	})

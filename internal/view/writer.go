@@ -22,7 +22,7 @@ func Writer(p *witnessv1.Pair) table.Cell {
 		}
 	case CommitsWait(p):
 		return table.Cell{Text: "none: " + name + " is primary, but " + waitingText, Style: table.Bad}
-	case conditionOf(p).GetService() == serviceDown:
+	case p.GetCondition().GetService() == serviceDown:
 		return table.Cell{Text: "none: " + name + " is primary, but accepts no writes", Style: table.Bad}
 	case sole:
 		return table.Cell{Text: name + " (no lease needed)"}

@@ -250,18 +250,14 @@ func operate(c *Call) {
 	best, text := p.GetCopies()[0], c.Ctl("pair show sales")
 	var advised string // the way past a primary that refuses to start
 	for _, step := range view.Diagnose(p, nil).Steps {
-		command, isDryRun := strings.CutSuffix(strings.TrimPrefix(step.Command, "witnessctl "), " --dry-run")
+		command := strings.TrimSuffix(strings.TrimPrefix(step.Command, "witnessctl "), " --dry-run")
 		switch {
 		case len(view.Options(p)) > 0 || p.GetStage() != witnessv1.Stage_STAGE_READY:
 		case step.Loses:
 			advised = command
-		case isDryRun && p.GetAdvice() == nil && !c.hasRun("revert"):
-			// With nodes that send no advice, only the dry run prints the command that follows a failed promotion.
-			advised = fmt.Sprintf("%s --force --epoch %d --accept-loss", command, p.GetEpoch())
 		}
 	}
-	// Without a node's advice, the steps end with a dry run, and the manual has the command.
-	asksForDecision := strings.Contains(text, "--accept-loss") || p.GetAdvice() == nil && len(view.Options(p)) > 0
+	asksForDecision := strings.Contains(text, "--accept-loss")
 	switch {
 	case advised != "" && mayRefuse:
 		c.Ctl("%s", advised)

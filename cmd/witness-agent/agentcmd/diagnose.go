@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 	"github.com/witnessd/witnessd/internal/view"
 )
@@ -84,9 +83,6 @@ func (h host) diagnoseAgent(err error) view.Diagnosis {
 		d.Why = "only root and the agent's user may ask the agent"
 		d.Steps = []view.NextStep{h.agentStep("ask as root", "status")}
 		return d
-	case errors.Is(err, agentfile.ErrOlderAgent):
-		d.Steps = []view.NextStep{h.doctorStep(), restart}
-		return d
 	case errors.Is(err, context.DeadlineExceeded), os.IsTimeout(err):
 		d.Why = "the agent hangs: it did not respond within " + queryTimeout.String()
 	default:
@@ -145,7 +141,7 @@ func (h host) describeClients(s agentfile.StatusInstance) string {
 func describeDatabase(s agentfile.StatusInstance) string {
 	switch {
 	case s.Error != "":
-		return oldtext.HostError(s.Error)
+		return s.Error
 	case s.Progress != "":
 		return "the agent is working on the database: " + s.Progress
 	case !s.Responsive:

@@ -1,7 +1,6 @@
 package agentcmd
 
 import (
-	"bufio"
 	"errors"
 	"net"
 	"regexp"
@@ -105,13 +104,5 @@ func TestAgentWithoutReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	go func() { // responds once, as an earlier release does
-		if conn, err := listener.Accept(); err == nil {
-			defer conn.Close()
-			_, _ = bufio.NewReader(conn).ReadString('\n')
-			_, _ = conn.Write([]byte(`{"Instance":"main","Writable":true}`))
-		}
-	}()
-	expect(time.Minute, "earlier release")
 	expect(10*time.Millisecond, "the agent hangs")
 }

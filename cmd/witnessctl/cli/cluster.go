@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -98,11 +96,7 @@ func (r *runner) getCluster(ctx context.Context, name string, stale bool) (*witn
 		&witnessv1.GetClusterRequest{Cluster: name, Stale: stale})
 }
 
-// listClusters is for commands that must also work with a witness of an earlier release, which has no clusters.
 func (r *runner) listClusters(ctx context.Context, stale bool) ([]view.Cluster, error) {
 	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListClusters, &witnessv1.ListClustersRequest{Stale: stale})
-	if status.Code(err) == codes.Unimplemented {
-		return nil, nil
-	}
 	return view.ClustersOf(a.GetClusters(), a.GetAsOf().GetStale()), err
 }

@@ -47,7 +47,6 @@ func clustersInEveryState() []*witnessv1.Cluster {
 
 func TestClusterScreens(t *testing.T) {
 	withHarness(t, func(c *harness) {
-		c.expect("cluster list", exitFailed, "older than witnessctl")
 		c.SetClusters(clustersInEveryState()...)
 		c.expectGolden("cluster-list", "cluster list")
 		c.expectGolden("cluster-show", "cluster show nfs")

@@ -13,7 +13,6 @@ import (
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
 	"github.com/witnessd/witnessd/internal/cmdline"
-	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -128,7 +127,7 @@ func (r *runner) reportError(cmd *cobra.Command, err error) int {
 		}
 	}
 	r.printStderr("%s: %s\n", e.Word, table.Clean(e.What))
-	why := oldtext.Plain(e.Why)
+	why := e.Why
 	if e.Reason != "" {
 		why += " (" + e.Reason + ")"
 	}

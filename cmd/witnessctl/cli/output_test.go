@@ -35,7 +35,7 @@ func TestJSON(t *testing.T) {
 		c.expect("pair show sales -o json", exitDone, `"failover_ready": false`, `"epoch": "7"`, `"fence_level": "kernel"`)
 		var show witnessv1.GetPairResponse
 		fromJSON(t, c.out.String(), &show)
-		if !proto.Equal(show.GetPair(), nodetest.Pair("sales", nodetest.Paused)) {
+		if !proto.Equal(show.GetPair(), nodetest.ServedPair("sales", nodetest.Paused)) {
 			t.Errorf("not what was sent: %v", &show)
 		}
 	})

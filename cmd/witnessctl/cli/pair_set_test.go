@@ -26,7 +26,7 @@ func TestTimingWarnings(t *testing.T) {
 		{"partner", fast, func(h host) { h.Report.Delays.PartnerMs = 9000 }, "No profile fits"},
 		{"slow from the start", fast, func(h host) { h.Report.Delays = &witnessv1.Delays{StallMs: 400} }, "stall 400ms"},
 		{"just started", fast, func(h host) { h.Report.Delays.MeasuredMs = 20_000 }, "only 20s"},
-		{"old agent", fast, func(h host) { h.Report.Delays = nil }, "db2 are not measured"},
+		{"no delays", fast, func(h host) { h.Report.Delays = nil }, "db2 are not measured"},
 		{"unreachable", fast, func(h host) { h.Fresh, h.Age = false, seconds(60) }, "not reporting"},
 		{"on time for the old lease", fast, func(h host) { h.Fresh, h.Age = false, seconds(2) }, ""},
 		{"timing unchanged", "--rto 1m", func(h host) { h.Report.Delays = nil }, ""},

@@ -126,7 +126,7 @@ func afterSwitchover(p *witnessv1.Pair) {
 	p.Primary, p.Mirror, p.Epoch, p.EpochChanged = "db2", "db1", 8, nodetest.Ago(2*time.Second)
 	db1, db2 := p.GetHosts()[0].GetReport(), p.GetHosts()[1].GetReport()
 	db1.Serving, db1.Engine.Role = false, "none"
-	db1.Complaint = "follow: follow db2: db2 at db2:5432 is a copy itself"
+	db1.Complaint = "cannot replicate from db2: db2 at db2:5432 is a copy itself"
 	db2.Serving, db2.Epoch, db2.EpochPrimary, db2.Engine.Role = true, 8, "db2", "primary"
 }
 
@@ -170,7 +170,7 @@ func TestSwitchoverNotDone(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.setPair(nodetest.Pair("sales"))
 		c.scriptProcedure("Switchover", startSwitchover(), switchoverScript(&witnessv1.Outcome{Reason: "TIMED_OUT",
-			Detail: "step release took longer than 30s"}))
+			Detail: "step demote took longer than 30s"}))
 		c.expectGolden("switchover-not-done", "pair switchover sales")
 		if c.code != exitNotDone {
 			t.Errorf("exit code %d", c.code)

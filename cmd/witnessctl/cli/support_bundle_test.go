@@ -116,7 +116,7 @@ func TestSupportBundleLeavesOutOutput(t *testing.T) {
 		}})
 		const command = "support-bundle --agent-config none --node-config none "
 		want := map[string]string{
-			"witness/status.txt": "no space left on device", "witness/pairs.txt": "MIRROR_NOT_PROMOTABLE",
+			"witness/status.txt": "no space left on device", "witness/pairs.txt": "no space left on device",
 			"witness/pairs.json": "no space left on device", "witness/campaigns.json": "REDACTED (exit status 3)",
 			"witness/events.json": "the fencing command timed out", "witness/audit.json": "PROCEDURE_FAILED",
 		}

@@ -34,7 +34,8 @@ func expectBuckets(t *testing.T, s *Store, after Bucket, want ...Bucket) {
 }
 
 func TestUnknownFiguresStayAbsent(t *testing.T) {
-	up, down := nodetest.Pair("a", nodetest.Replicas), nodetest.Pair("a", nodetest.Silent("db1", time.Minute))
+	up := nodetest.ServedPair("a", nodetest.Replicas)
+	down := nodetest.ServedPair("a", nodetest.Silent("db1", time.Minute))
 	up.GetHosts()[0].GetReport().GetEngine().CommitRate = new(float32(0)) // unlike an absent one, it is a figure
 	if Measure(up).CommitRate == nil || Measure(up).FlushLag == nil || len(Measure(up).GetReplicaLagSeconds()) == 0 || Measure(down).FlushLag != nil {
 		t.Fatalf("up: %v\ndown: %v", Measure(up), Measure(down))
@@ -52,8 +53,8 @@ func TestUnknownFiguresStayAbsent(t *testing.T) {
 
 func TestStoreForgets(t *testing.T) {
 	var s Store
-	p := nodetest.Pair("a")
-	s.Add(newRound(1000, nodetest.Pair("a", nodetest.Replicas), &witnessv1.Pair{Id: "removed"}))
+	p := nodetest.ServedPair("a")
+	s.Add(newRound(1000, nodetest.ServedPair("a", nodetest.Replicas), &witnessv1.Pair{Id: "removed"}))
 	for _, b := range []Bucket{1001, 1003, 1000 + Count, 1002 + Count} {
 		s.Add(newRound(b, p))
 	}

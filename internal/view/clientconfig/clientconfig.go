@@ -103,7 +103,7 @@ func (p Pair) resolveRoute(route Route) (Route, []Address, error) {
 	case route == ViaVIP:
 		return "", nil, errors.New("the hosts have no virtual IP and port in common; set vip.addresses on all of them")
 	case route == ViaGates:
-		return "", nil, errors.New("not every host reports a gate; set gate.listen on all of them, and upgrade older agents")
+		return "", nil, errors.New("not every host reports a gate; set gate.listen on all of them")
 	}
 	return "", nil, fmt.Errorf("%q is not a route; use vip, gates or hosts", route)
 }

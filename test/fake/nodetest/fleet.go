@@ -50,6 +50,7 @@ func (w *Witness) Keeps(pairs ...*witnessv1.Pair) *Fleet {
 		return send(a)
 	})
 	w.Say("GetStatus", Status())
+	w.Fail("GetCluster", Refusal(codes.NotFound, "UNKNOWN_CLUSTER", "there is no such cluster", ""))
 	w.Say("ListCampaigns", &witnessv1.ListCampaignsResponse{Campaigns: []*witnessv1.Campaign{Drain(1)}})
 	w.Say("ExplainCampaign", &witnessv1.ExplainCampaignResponse{Campaign: Drain(0)})
 	w.Do("ExplainDrill", func(c Call, send func(proto.Message) error) error {
@@ -225,7 +226,10 @@ func Explained(p *witnessv1.Pair) *witnessv1.ExplainPairResponse {
 		Asked: "SWITCHOVER", Preconditions: []*witnessv1.Precondition{
 			{Name: "no other change under way", Ok: free, Reason: "PROCEDURE_UNDER_WAY", Detail: "none"},
 		}}
-	return &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{failover, switchover}}
+	return &witnessv1.ExplainPairResponse{
+		Pair: p, Verdicts: []*witnessv1.Verdict{failover, switchover},
+		ModeChange: &witnessv1.Precondition{Ok: free, Detail: "a procedure is in progress"},
+	}
 }
 
 // Status returns the status of a healthy three-node witness.
@@ -240,6 +244,7 @@ func Status() *witnessv1.GetStatusResponse {
 			LastContact: durationpb.New(40 * time.Millisecond), Version: "1.0.0", Uptime: durationpb.New(50 * time.Hour),
 			Sessions: 12, AppliedIndex: 4711, DiskFree: 40 << 30, CommitTime: durationpb.New(6200 * time.Microsecond),
 			CertificateExpires: timestamppb.New(Now().Add(200 * 24 * time.Hour)),
+			CertificateRenewBy: timestamppb.New(Now().Add(170 * 24 * time.Hour)),
 		})
 	}
 	return s

@@ -59,6 +59,7 @@ func New(t testing.TB, addresses ...string) *Witness {
 			w.Kill(a)
 		}
 	})
+	w.Say("ListClusters", &witnessv1.ListClustersResponse{AsOf: AsOf()})
 	return w
 }
 
@@ -202,7 +203,11 @@ func (w *Witness) handleCall(address string, m protoreflect.MethodDescriptor, st
 	if a == nil {
 		return status.Errorf(codes.Unimplemented, "unknown method %s", c.Method)
 	}
-	return a(c, func(m proto.Message) error { return stream.SendMsg(m) })
+	return a(c, func(m proto.Message) error {
+		m = proto.Clone(m)
+		completePairs(m.ProtoReflect())
+		return stream.SendMsg(m)
+	})
 }
 
 // Answering returns a method's current handler, so that a test can wrap it.

@@ -158,7 +158,7 @@ func Paused(p *witnessv1.Pair) {
 	Exposed(p)
 	p.Mode = witnessv1.Mode_MODE_MANUAL
 	p.Pause = &witnessv1.PauseNote{By: "ann@desk", Reason: "storage is being moved"}
-	Blocked("MODE_NOT_AUTOMATIC", "mode is manual")(p)
+	Blocked("MODE_NOT_AUTOMATIC", "the pair is paused")(p)
 }
 
 // UnderWay starts a procedure.

@@ -72,7 +72,8 @@ func (s *fixture) loadExample() {
 	history := &witnessv1.ListSamplesResponse{}
 	for ago := time.Hour; ago > 0; ago -= samples.Interval {
 		history.Rounds = append(history.Rounds,
-			&witnessv1.SampleRound{At: nodetest.Ago(ago), Pairs: []*witnessv1.PairSample{samples.Measure(salesPair(ago))}})
+			&witnessv1.SampleRound{At: nodetest.Ago(ago),
+				Pairs: []*witnessv1.PairSample{samples.Measure(nodetest.Served(salesPair(ago)))}})
 	}
 	s.Say("ListSamples", history)
 }

@@ -1,11 +1,14 @@
-package oldtext
+package view_test
 
 import (
 	"cmp"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func TestReword(t *testing.T) {
+func TestCauseRewordsStoredText(t *testing.T) {
 	const own = "two-step release: v7 was released and failed"
 	for _, tt := range []struct{ kind, text, want string }{
 		{"PROMOTED", "db1 stopped and released epoch 7", "db1 stopped and stepped down in epoch 7"},
@@ -20,7 +23,8 @@ func TestReword(t *testing.T) {
 		{"CAMPAIGN_DONE", own, ""},
 		{"A_LATER_KIND", own, ""},
 	} {
-		if got, want := Reword(tt.kind, tt.text), cmp.Or(tt.want, tt.text); got != want {
+		got := view.Cause(&witnessv1.Event{Kind: tt.kind, Cause: tt.text})
+		if want := cmp.Or(tt.want, tt.text); got != want {
 			t.Errorf("%s: got %q, want %q", tt.kind, got, want)
 		}
 	}

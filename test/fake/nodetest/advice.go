@@ -1,4 +1,4 @@
-package view
+package nodetest
 
 import (
 	"cmp"
@@ -8,38 +8,38 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// This file stands in for nodes before 0.5.0, which send no advice. No witness has checked these steps, so none has a
-// command that gives up a commit: they end with a dry run. As in fallback.go, a new rule never changes them.
-
-// adviceOf returns the witness's advice for a pair.
-func adviceOf(p *witnessv1.Pair) []*witnessv1.AdviceStep {
-	if a := p.GetAdvice(); a != nil || p.GetAsOf().GetStale() {
-		return a.GetSteps()
-	}
-	d := derivedAdvice{pair: p}
+// guessAdvice returns plausible steps for [Served]. None of them gives up a commit.
+func guessAdvice(p *witnessv1.Pair) *witnessv1.Advice {
+	d := adviser{pair: p}
 	d.advisePair()
 	if len(d.steps) == 0 {
 		d.adviseRoutine()
 	}
-	return d.steps
+	return &witnessv1.Advice{Steps: d.steps}
 }
 
-type derivedAdvice struct {
+type adviser struct {
 	pair  *witnessv1.Pair
 	steps []*witnessv1.AdviceStep
 }
 
-func (d *derivedAdvice) add(kind protocol.AdviceKind, code protocol.AdviceCode, host string) *witnessv1.AdviceStep {
+func (d *adviser) add(kind protocol.AdviceKind, code protocol.AdviceCode, host string) *witnessv1.AdviceStep {
 	s := &witnessv1.AdviceStep{Kind: witnessv1.AdviceKind(kind), Code: string(code), Host: host, Lossless: true}
 	d.steps = append(d.steps, s)
 	return s
 }
 
-func (d *derivedAdvice) advisePair() {
+func (d *adviser) advisePair() {
 	p := d.pair
-	c := conditionOf(p)
+	c := p.GetCondition()
 	mirror := findHost(p, p.GetMirror())
-	procedure := foregroundProcedure(p)
+	serves := c.GetService() == serviceServing
+	var procedure *witnessv1.Activity
+	for _, a := range c.GetActivities() {
+		if a.GetKind() != witnessv1.ProcedureKind_PROCEDURE_KIND_UNSPECIFIED && !a.GetBackground() {
+			procedure = a
+		}
+	}
 	switch {
 	case p.GetStage() != witnessv1.Stage_STAGE_READY:
 		d.adviseUnformed()
@@ -47,24 +47,24 @@ func (d *derivedAdvice) advisePair() {
 		d.add(protocol.AdviceFix, protocol.AdviseIsolateWriter, c.GetSecondWriter())
 	case p.GetFailoverBlocked().GetReason() == "AGENT_AHEAD_OF_RECORD":
 		d.add(protocol.AdviceFix, protocol.AdviseCheckWitness, "")
-	case len(findKeepers(p)) > 0:
-		d.add(protocol.AdviceFix, protocol.AdviseCheckCopies, findKeepers(p)[0])
+	case mirror.GetFresh() && mirror.GetReport().GetKeepsCommits():
+		d.add(protocol.AdviceFix, protocol.AdviseCheckCopies, p.GetMirror())
 	case p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM:
 		d.add(protocol.AdviceRequest, protocol.AdviseContinueUpgrade, "")
 		d.add(protocol.AdviceRequest, protocol.AdviseRollBackUpgrade, "")
-	case procedure.GetStopsPrimary(), procedure != nil && Serves(p) && mirror.GetFresh():
+	case procedure.GetStopsPrimary(), procedure != nil && serves && mirror.GetFresh():
 		d.add(protocol.AdviceWait, protocol.AdviseAwaitProcedure, "")
 	case c.GetService() == serviceUnknown:
 		d.add(protocol.AdviceWait, protocol.AdviseAwaitReports, "")
-	case !Serves(p) && !CommitsWait(p):
+	case !serves && c.GetService() != serviceCommitsWait:
 		d.adviseOutage()
-	case !failsOver(p) && !checkFailed(p), CommitsWait(p):
+	case !p.GetFailoverReady() && p.GetFailoverBlocked().GetReason() != "READINESS_CHECK_FAILED", p.GetCommitsWait():
 		d.adviseMirror()
 	}
 }
 
-func (d *derivedAdvice) adviseUnformed() {
-	for _, h := range AllHosts(d.pair) {
+func (d *adviser) adviseUnformed() {
+	for _, h := range listHosts(d.pair) {
 		if !h.GetFresh() && !h.GetEpochFileWaived() {
 			d.add(protocol.AdviceBringBack, protocol.AdviseBringBackHost, h.GetHost())
 			break
@@ -75,24 +75,24 @@ func (d *derivedAdvice) adviseUnformed() {
 	}
 }
 
-func (d *derivedAdvice) adviseOutage() {
+func (d *adviser) adviseOutage() {
 	p := d.pair
 	primary := p.GetPrimary()
 	mirror := p.GetMirror()
-	if other := hostReachingPrimary(p); other != "" && PrimaryUnreachable(p) {
-		d.add(protocol.AdviceFix, protocol.AdviseFixConnection, primary).Other = other
-		return
+	unreachable := p.GetCondition().GetService() == serviceUnreachable
+	for _, h := range listHosts(p) {
+		if unreachable && h.GetFresh() && h.GetReport().GetHearsPartner() {
+			d.add(protocol.AdviceFix, protocol.AdviseFixConnection, primary).Other = h.GetHost()
+			return
+		}
 	}
-	if failsOver(p) && PrimaryUnreachable(p) {
+	if p.GetFailoverReady() && unreachable {
 		d.add(protocol.AdviceWait, protocol.AdviseAwaitFailover, mirror)
-	} else if failsOver(p) {
+	} else if p.GetFailoverReady() {
 		d.add(protocol.AdviceWait, protocol.AdviseAwaitRecovery, primary).Other = mirror
 	}
 	switch {
-	case isOlder(p, primary) && !failsOver(p):
-		d.add(protocol.AdviceBringBack, protocol.AdviseBringBackDisks, primary)
-		return
-	case PrimaryUnreachable(p):
+	case unreachable:
 		d.add(protocol.AdviceBringBack, protocol.AdviseBringBackPrimary, primary)
 	case findHost(p, primary).GetReport().GetEngine().GetNotPromotable() != "": // its remedy may be to accept a loss
 		d.add(protocol.AdviceFix, protocol.AdviseFixStart, primary).Other = mirror
@@ -102,60 +102,53 @@ func (d *derivedAdvice) adviseOutage() {
 	if !findHost(p, mirror).GetFresh() && p.GetRight() == witnessv1.Right_RIGHT_LEASED {
 		d.add(protocol.AdviceBringBack, protocol.AdviseBringBackSynchronous, mirror)
 	}
-	best := bestStandby(p)
-	switch {
-	case len(p.GetCopies()) > 0 || !PrimaryUnreachable(p): // a node before 0.4.0 sends no ranking
-	case findHost(p, mirror).GetFresh():
-		best = mirror
-	case len(p.GetReplicas()) > 0:
-		best = "REPLICA"
-	}
-	if best != "" && !failsOver(p) {
-		d.add(protocol.AdviceRequest, protocol.AdviseConsiderPromotion, best)
+	if i := slices.IndexFunc(p.GetCopies(), (*witnessv1.CopyState).GetPromotable); i >= 0 && !p.GetFailoverReady() {
+		d.add(protocol.AdviceRequest, protocol.AdviseConsiderPromotion, p.GetCopies()[i].GetHost())
 	}
 }
 
-func (d *derivedAdvice) adviseMirror() {
+func (d *adviser) adviseMirror() {
 	p := d.pair
 	host := d.pair.GetMirror()
 	mirror := findHost(p, host)
+	replicates := mirror.GetFresh() && mirror.GetReport().GetEngine().GetFollowing()
 	paused := p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC
 	isDrained := slices.ContainsFunc(p.GetDrained(), func(x *witnessv1.HostDrain) bool { return x.GetHost() == host })
 	switch {
-	case isDrained && plannedExposure(p) != "":
+	case isDrained && findHost(p, p.GetPrimary()).GetReport().GetMirrorOptional():
 		d.add(protocol.AdviceFix, protocol.AdviseEndDrain, host)
 	case !mirror.GetFresh():
 		d.add(protocol.AdviceBringBack, protocol.AdviseBringBackStandby, host)
-	case hostError(mirror) != "":
+	case mirror.GetReport().GetComplaint() != "":
 		d.add(protocol.AdviceFix, protocol.AdviseFixError, host)
-	case paused, IsCloneBlocked(p), p.GetRight() != witnessv1.Right_RIGHT_SOLE:
-	case isReplicating(mirror), mirror.GetReport().GetEngine().GetStep() != "":
+	case paused, p.GetRight() != witnessv1.Right_RIGHT_SOLE:
+	case replicates, mirror.GetReport().GetEngine().GetStep() != "":
 		d.add(protocol.AdviceWait, protocol.AdviseAwaitCatchUp, host)
 	default:
 		d.add(protocol.AdviceFix, protocol.AdviseFixReplication, host)
 	}
 	spare := p.GetNextSpare()
 	if i := slices.IndexFunc(p.GetReplicas(), (*witnessv1.ReplicaState).GetUsable); i >= 0 {
-		spare = cmp.Or(spare, ReplicaHost(p.GetReplicas()[i]))
+		spare = cmp.Or(spare, p.GetReplicas()[i].GetHost().GetHost())
 	}
-	if spare != "" && !isReplicating(mirror) {
+	if spare != "" && !replicates {
 		d.add(protocol.AdviceRequest, protocol.AdviseReplaceMirror, spare)
 	}
-	if CommitsWait(p) {
+	if p.GetCommitsWait() {
 		d.add(protocol.AdviceRequest, protocol.AdviseEndStrict, "")
 	} else if paused {
 		d.add(protocol.AdviceRequest, protocol.AdviseResume, "")
 	}
 }
 
-func (d *derivedAdvice) adviseRoutine() {
-	for _, h := range AllHosts(d.pair) {
+func (d *adviser) adviseRoutine() {
+	for _, h := range listHosts(d.pair) {
 		switch {
 		case h.GetDuplicate() != nil:
 			d.add(protocol.AdviceFix, protocol.AdviseRemoveDuplicate, h.GetHost()).Routine = true
 		case !h.GetFresh():
 			d.add(protocol.AdviceBringBack, protocol.AdviseBringBackStandby, h.GetHost()).Routine = true
-		case hostError(h) != "":
+		case h.GetReport().GetComplaint() != "":
 			d.add(protocol.AdviceFix, protocol.AdviseFixError, h.GetHost()).Routine = true
 		}
 	}

@@ -24,17 +24,8 @@ type Options struct {
 	Accept    identity.Accept // nil: see [identity.Keeper.Server]
 	Protocols []string        // ALPN protocols, in order of preference
 	Limits    Limits
-	// Late, if not nil, returns the current delay in serving admitted peers, or 0. New connections wait for a
-	// fraction of it.
-	//
-	// Deprecated: the limit on handshakes is enough.
-	Late func() time.Duration
-	// Sent, if not nil, is called when an admitted host has sent data. It may block to delay that data.
-	//
-	// Deprecated: the leader's queue orders the hosts.
-	Sent   func(host string)
-	Turned func(why string) // called for each rejection
-	Log    *slog.Logger
+	Turned    func(why string) // called for each rejection
+	Log       *slog.Logger
 }
 
 // Limits bound the number of connections. At a limit the oldest is evicted, so that the dead connections of a
@@ -63,9 +54,6 @@ const (
 	Calls           = "calls"       // too many at once
 	Message         = "message"     // message or headers too large
 )
-
-// maxLateDelay bounds the wait that Options.Late causes.
-const maxLateDelay = 300 * time.Millisecond
 
 var errTooManyConns = errors.New("too many connections")
 
@@ -170,9 +158,6 @@ func (l *Listener) startHandshake(bare net.Conn) {
 // runHandshake authenticates and admits a peer.
 func (l *Listener) runHandshake(raw *idleConn, shaking *entry) {
 	limits := l.o.Limits
-	if l.o.Late != nil {
-		time.Sleep(min(l.o.Late()/6, maxLateDelay))
-	}
 	conn, info, err := l.o.Identity.Server(raw, limits.Shake, l.o.Accept, l.o.Protocols...)
 	raw.releaseCPU()
 	present := l.removeConn(&l.handshakes, shaking)
@@ -185,9 +170,6 @@ func (l *Listener) runHandshake(raw *idleConn, shaking *entry) {
 			l.reportRejection(raw, FailedHandshake, err)
 		}
 		return
-	}
-	if host := info.Peer.Name; info.Peer.Kind == identity.Host && l.o.Sent != nil {
-		raw.sent = func() { l.o.Sent(host) }
 	}
 	raw.admitted.Store(true)
 	open := &entry{raw: raw, idle: raw.age, quotas: []quota{{info.Peer.URI().String(), limits.OpenOf(info.Peer)}}}

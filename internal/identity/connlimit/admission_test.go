@@ -6,7 +6,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,8 +21,6 @@ type testListener struct {
 	ca identitytest.CA
 	l  *connlimit.Listener
 
-	late     atomic.Int64
-	sent     atomic.Int64
 	mu       sync.Mutex
 	rejected []string
 }
@@ -41,8 +38,7 @@ func newListenerWithLimits(t *testing.T, shakes int, shake time.Duration) *testL
 	}
 	p := &testListener{T: t, ca: identitytest.New(t, "house")}
 	p.l = connlimit.Listen(l, connlimit.Options{
-		Identity: p.ca.Keeper(identity.Node, "n1"), Sent: func(string) { p.sent.Add(1) },
-		Late: func() time.Duration { return time.Duration(p.late.Load()) },
+		Identity: p.ca.Keeper(identity.Node, "n1"),
 		Turned: func(why string) {
 			p.mu.Lock()
 			defer p.mu.Unlock()
@@ -133,19 +129,6 @@ func TestHandshakes(t *testing.T) {
 	begun := time.Now()
 	if err := p.l.Close(); err != nil || time.Since(begun) > time.Second {
 		t.Errorf("closed after %v: %v", time.Since(begun), err)
-	}
-}
-
-// New connections are still admitted, one at a time, while existing ones keep the machine busy.
-func TestBusy(t *testing.T) {
-	p := newListenerWithLimits(t, 10, 10*time.Second)
-	p.late.Store(int64(150 * time.Millisecond))
-	begun := time.Now()
-	for range 4 {
-		p.connectAs(p.ca.Keeper(identity.Host, "db1"))
-	}
-	if took := time.Since(begun); took < 90*time.Millisecond {
-		t.Errorf("four were admitted in %v", took)
 	}
 }
 
@@ -285,18 +268,4 @@ func (h *signalingConn) Write(b []byte) (int, error) {
 	default:
 	}
 	return n, err
-}
-
-// Messages from nodes and users must not queue behind thousands of heartbeats.
-func TestOnlyHostsAreHeldUp(t *testing.T) {
-	for kind, want := range map[identity.Kind]int64{identity.Host: 1, identity.Node: 0} {
-		p := newTestListener(t)
-		present, here := p.connectAs(p.ca.Keeper(kind, "x"))
-		if _, err := present.Write([]byte{1}); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := here.Read(make([]byte, 1)); err != nil || p.sent.Load() != want {
-			t.Errorf("a %s was delayed %d times, want %d: %v", kind, p.sent.Load(), want, err)
-		}
-	}
 }

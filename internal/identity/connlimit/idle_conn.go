@@ -15,7 +15,6 @@ type idleConn struct {
 	begun     time.Time
 	readStart atomic.Int64 // start of the pending read, in nanoseconds since begun; negative: none
 	admitted  atomic.Bool  // the handshake is over, so idle time is not tracked
-	sent      func()       // see Options; set before in
 
 	// Owned by the goroutine of the handshake.
 	cpus     cpuSlots
@@ -30,11 +29,7 @@ func newSilenceConn(raw net.Conn, cpus cpuSlots) *idleConn {
 // Read implements net.Conn.
 func (c *idleConn) Read(b []byte) (int, error) {
 	if c.admitted.Load() {
-		n, err := c.Conn.Read(b)
-		if c.sent != nil && n < len(b) { // delay a long message only once, at its end
-			c.sent()
-		}
-		return n, err
+		return c.Conn.Read(b)
 	}
 	c.releaseCPU()
 	c.readStart.Store(int64(clock.Since(c.begun)))

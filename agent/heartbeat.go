@@ -80,12 +80,6 @@ func (b *heartbeatState) followInterval(answer link.Answer) {
 	b.reportInterval = answer.ReportInterval
 	// The witness sends no nudge when it stops withholding a pair.
 	b.keepReporting = slices.ContainsFunc(answer.Pairs, func(p link.PairAnswer) bool { return p.Mute })
-	if answer.ReportInterval == 0 && answer.Slower > 0 {
-		// With a large fleet, an older witness asks for few reports, but considers a host unreachable after one
-		// lease.
-		b.reportInterval = timing.MaxReportInterval
-		b.keepReporting = true
-	}
 }
 
 // reportCadence returns how often the host must report to the witness now.

@@ -54,7 +54,7 @@ func (n *Node) watchProgress(ctx context.Context) {
 			// Separately, because the logger of a program that embeds the node may be what blocks.
 			reactions.Go(func() { n.logStall(ctx, stall) })
 			reactions.Go(func() {
-				if err := n.stepDown(ctx, stall); err != nil && n.health.stall.Load() != nil {
+				if err := n.stepDown(ctx, "", stall); err != nil && n.health.stall.Load() != nil {
 					n.onFault(err)
 				}
 			})

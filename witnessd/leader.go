@@ -25,28 +25,32 @@ func (n *Node) runLeader(ctx context.Context, term uint64) {
 	defer stop()
 	changes := n.ledger.Watch(background) // before anything can be decided
 	parts.Go(func() { n.logEvents(background, changes) })
-	parts.Go(func() {
-		n.registerNodes(background)
-		n.raiseFormatLevel(background)
-	})
-	// The next term must not wait for a webhook, which reads its secret from a disk that may hang.
-	n.deliveries.Go(func() { n.webhooks.Run(background) })
-	err := n.arbiter.Serve(ctx, pair.Term(term))
+	successor, err := n.raiseToMinLevel(ctx)
+	if err == nil {
+		parts.Go(func() {
+			n.registerNodes(background)
+			n.raiseFormatLevel(background)
+		})
+		// The next term must not wait for a webhook, which reads its secret from a disk that may hang.
+		n.deliveries.Go(func() { n.webhooks.Run(background) })
+		err = n.arbiter.Serve(ctx, pair.Term(term))
+	}
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	// This node still leads, but its arbiter has failed. Only another node can make decisions now.
-	n.log.ErrorContext(ctx, "arbiter failed; transferring leadership", "term", term, "error", err)
-	if err := n.stepDown(ctx, err); err != nil {
+	// This node still leads, but cannot serve. Only another node can make decisions now.
+	n.log.ErrorContext(ctx, "leader cannot serve; transferring leadership", "term", term, "error", err)
+	if err := n.stepDown(ctx, successor, err); err != nil {
 		n.onFault(err)
 	}
 }
 
-// stepDown transfers the leadership of a node that cannot decide. It returns an error if the node still leads.
-func (n *Node) stepDown(ctx context.Context, cause error) error {
+// stepDown transfers the leadership of a node that cannot decide, to any node if successor is empty. It returns an
+// error if the node still leads.
+func (n *Node) stepDown(ctx context.Context, successor string, cause error) error {
 	transfer, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	err := n.store.TransferLeadership(transfer, "")
+	err := n.store.TransferLeadership(transfer, successor)
 	if err == nil || errors.Is(err, raftstore.ErrNotLeader) || ctx.Err() != nil {
 		return nil
 	}
@@ -96,6 +100,23 @@ const (
 	levelWarnEvery = 1000
 )
 
+// raiseToMinLevel raises the log of a new witness, or of an old backup, to [ledger.MinLevel]. If a member responds that
+// it cannot read that level, the entry would stop it for good. Then this fails, and returns that member, which can
+// still lead. Members that do not respond are not awaited, or a majority could not serve.
+func (n *Node) raiseToMinLevel(ctx context.Context) (successor string, err error) {
+	if n.ledger.Level() >= ledger.MinLevel {
+		return "", nil
+	}
+	if outdated, _ := n.rpc.NodesBelowLevel(ctx, ledger.MinLevel); len(outdated) > 0 {
+		return outdated[0], fmt.Errorf("a release before 0.5.0 runs on %s: upgrade all nodes to 0.5.0 first",
+			strings.Join(outdated, ", "))
+	}
+	if _, err := n.store.Propose(ctx, ledger.EncodeRaise(ledger.MinLevel)); err != nil {
+		return "", fmt.Errorf("raise the raft log format to level %d: %w", ledger.MinLevel, err)
+	}
+	return "", nil
+}
+
 // raiseFormatLevel enables this release's log entries once every node supports them; an older node would stop at such
 // an entry. After the new level is committed, only nodes that are added are checked.
 func (n *Node) raiseFormatLevel(ctx context.Context) {
@@ -112,7 +133,7 @@ func (n *Node) raiseFormatLevel(ctx context.Context) {
 		case checks%levelWarnEvery == levelWarnAfter:
 			n.log.WarnContext(ctx, "some features are disabled until every node is up and runs this release: start or "+
 				"upgrade the listed nodes, or remove them with witnessctl node remove",
-				"nodes", strings.Join(outdated, ", "), "missing", strings.Join(disabledFeatures(n.ledger.Level()), ", "))
+				"nodes", strings.Join(outdated, ", "), "missing", "--accept-discard, disposable tables")
 		}
 		select {
 		case <-ctx.Done():
@@ -122,16 +143,18 @@ func (n *Node) raiseFormatLevel(ctx context.Context) {
 }
 
 // tryRaiseFormatLevel raises the level, or returns the nodes that prevent that.
-func (n *Node) tryRaiseFormatLevel(ctx context.Context) (outdated []string, err error) {
+func (n *Node) tryRaiseFormatLevel(ctx context.Context) (blocking []string, err error) {
 	unlock, err := n.lockFormatLevel(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	if outdated = n.rpc.NodesBelowLevel(ctx, ledger.Level); len(outdated) == 0 {
-		_, err = n.store.Propose(ctx, ledger.EncodeRaise(ledger.Level))
+	outdated, unreachable := n.rpc.NodesBelowLevel(ctx, ledger.Level)
+	if len(outdated)+len(unreachable) > 0 {
+		return slices.Concat(outdated, unreachable), nil
 	}
-	return outdated, err
+	_, err = n.store.Propose(ctx, ledger.EncodeRaise(ledger.Level))
+	return nil, err
 }
 
 // lockFormatLevel serializes raising the level and adding a node. Otherwise a node that was checked against the old
@@ -146,41 +169,6 @@ func (n *Node) lockFormatLevel(ctx context.Context) (unlock func(), err error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-}
-
-// disabledFeatures lists the features that are unavailable at a log format level.
-func disabledFeatures(level uint32) []string {
-	missing := []string{"--accept-discard", "disposable tables"}
-	if level < 10 {
-		missing = append(missing, "confirming a failover's loss when the former primary rejoins", "leaving sick primaries",
-			"mirror lag timeouts")
-	}
-	if level < 9 {
-		missing = append(missing, "detection of hosts that are older than their pair")
-	}
-	if level < 7 {
-		missing = append(missing, "corosync clusters")
-	}
-	if level < 6 {
-		missing = append(missing, "replicas", "strict pairs", "site failover")
-	}
-	if level < 5 {
-		missing = append(missing, "outage durations in the history", "recording break-glass overrides")
-	}
-	if level < 4 {
-		missing = append(missing, "host drains", "campaigns", "drills")
-	}
-	if level < 3 {
-		missing = append(missing, "shared settings and pg_hba.conf rules", "pair restart", "RTO and RPO targets",
-			"host failure domains")
-	}
-	if level < 2 {
-		missing = append(missing, "audit records", "enrollment tokens", "pair labels")
-	}
-	if level < 1 {
-		missing = append(missing, "webhooks")
-	}
-	return missing
 }
 
 func (n *Node) unregisteredNodes() []ledger.Node {

@@ -39,7 +39,7 @@ func (l *lines) linesWith(words ...string) (found []string) {
 }
 
 // TestMissingNodeIsNamed: until a node supports the new log format, the leader logs its name and the disabled
-// features, even without webhooks.
+// features.
 func TestMissingNodeIsNamed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -48,7 +48,7 @@ func TestMissingNodeIsNamed(t *testing.T) {
 		w.blockAPIFromStart("n3")
 		w.waitLeader()
 		time.Sleep(time.Minute)
-		warned := logged.linesWith("level=WARN", "nodes=n3", "history", "tokens", "labels", "webhooks")
+		warned := logged.linesWith("level=WARN", "nodes=n3", "--accept-discard")
 		if len(warned) != 1 {
 			t.Errorf("%d warnings in a minute, want 1: %v", len(warned), warned)
 		}

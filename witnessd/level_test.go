@@ -25,15 +25,7 @@ func (w *world) startOlderNode() *witnessv1.AddNodeRequest {
 	w.disks["n4"] = raftstoretest.NewDisk()
 	w.run("n4", joining)
 
-	l, err := w.net.Host("n4").Listen(7501)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	api, levels := grpc.NewServer(), health.NewServer()
-	levels.SetServingStatus(fmt.Sprint("witnesslog.v1.level.", ledger.Level-1), healthv1.HealthCheckResponse_SERVING)
-	healthv1.RegisterHealthServer(api, levels)
-	go func() { _ = api.Serve(l) }()
-	w.t.Cleanup(api.Stop)
+	w.serveLevel("n4", ledger.Level-1)
 	return &witnessv1.AddNodeRequest{Id: "n4", RaftAddress: "n4:7400", ApiAddress: "n4:7501"}
 }
 
@@ -82,4 +74,55 @@ func TestOlderNodeIsAddedDuringUpgrade(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestNewWitnessServesAtMinLevel: features up to release 0.5.0 wait for no node.
+func TestNewWitnessServesAtMinLevel(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := (&world{t: t}).startNodes("n1", "n2", "n3")
+		w.blockAPIFromStart("n3")
+		_, err := w.adminClient(w.waitLeader()).AddClusterNode(t.Context(),
+			&witnessv1.AddClusterNodeRequest{Cluster: "c", Host: "a"})
+		if err != nil {
+			t.Errorf("while the API of n3 is unreachable: %v", err)
+		}
+	})
+}
+
+// serveLevel serves, at port 7501 of a node, the API of a release that reads only that level.
+func (w *world) serveLevel(id string, level int) {
+	l, err := w.net.Host(id).Listen(7501)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	api, levels := grpc.NewServer(), health.NewServer()
+	levels.SetServingStatus(fmt.Sprint("witnesslog.v1.level.", level), healthv1.HealthCheckResponse_SERVING)
+	healthv1.RegisterHealthServer(api, levels)
+	go func() { _ = api.Serve(l) }()
+	w.t.Cleanup(api.Stop)
+}
+
+// TestLeaderSparesMembersBefore050: the raise would stop them, so the leader names them and steps down instead.
+func TestLeaderSparesMembersBefore050(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		logged := &lines{}
+		w := (&world{t: t, logs: slog.New(slog.NewTextHandler(logged, nil))}).startNodes()
+		w.onFault = func(error) {} // the APIs stop first, and then no leader can step down
+		w.ids = []string{"n1", "n2", "n3"}
+		for _, id := range w.ids { // whichever node leads takes the others for outdated
+			w.serveLevel(id, ledger.MinLevel-1)
+			c := w.withNewFile(w.nodeConfig(id))
+			c.API.Advertise = id + ":7501"
+			for i := range c.Nodes {
+				c.Nodes[i].API = c.Nodes[i].ID + ":7501"
+			}
+			w.disks[id] = raftstoretest.NewDisk()
+			w.run(id, c)
+		}
+		w.waitUntil("two leaders have stepped down", 30*time.Second, func() bool {
+			return len(logged.linesWith("transferring leadership", "upgrade all nodes to 0.5.0 first")) >= 2
+		})
+	})
 }

@@ -39,7 +39,7 @@ func newTwoSites(t *testing.T) *twoSites {
 	w.s.updateReport(func(r *witnessv1.PairReport) { r.Member.Place = []string{"site=east"} })
 	for _, h := range []*host{w.a, w.b, w.c, w.s} {
 		h.updateReport(func(r *witnessv1.PairReport) {
-			r.KnowsReplicas, r.StopsIfFrozen, r.HearsPartner = true, true, true
+			r.StopsIfFrozen, r.HearsPartner = true, true
 			r.Member.SystemId = r.GetEngine().GetSystemId()
 			r.Engine.MaxReplicas, r.Engine.Run, r.Engine.Position, r.Engine.Replayed = 8, "1", 4500, 4000
 			r.PrimaryPosition, r.Lag = 5000, &witnessv1.ReplicaLag{Replayed: seconds(2)}

@@ -34,7 +34,7 @@ func (n *Node) keepSamples(ctx context.Context) {
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, samples.Interval/2)
-		_ = update(attempt) // fails during an election or under a leader of an older release; the charts show the gap
+		_ = update(attempt) // fails during an election; the charts show the gap
 		cancel()
 	}
 }

@@ -11,7 +11,6 @@ import (
 
 // respondToChecks makes the host refuse the value "bad", until the test ends.
 func (h *host) respondToChecks(t *testing.T) {
-	h.updateReport(func(r *witnessv1.PairReport) { r.ChecksSettings = true })
 	go func() {
 		for ; t.Context().Err() == nil; time.Sleep(50 * time.Millisecond) {
 			h.mu.Lock()
@@ -54,9 +53,9 @@ func TestExplainConfigure(t *testing.T) {
 				t.Errorf("got %s, %v; want %s", got, err, want)
 			}
 		}
-		expect("on", "a true [] [];b false [] [its agent is too old for a dry run];")
+		expect("on", "a true [] [];b false [] [its agent did not respond in time];")
 		b.updateReport(func(r *witnessv1.PairReport) {
-			r.ChecksSettings, r.SettingsCheck = true, &witnessv1.SettingsCheckResult{Id: 2}
+			r.SettingsCheck = &witnessv1.SettingsCheckResult{Id: 2}
 		})
 		time.Sleep(time.Second)
 		expect("bad", "a false [jit] [];b false [] [its agent did not respond in time];")

@@ -149,28 +149,3 @@ func TestWebhooksOverLeaders(t *testing.T) {
 		}
 	})
 }
-
-// TestWebhooksWaitForEveryNode: no new entry type is written until every node supports it. An unreachable node
-// counts as an older one.
-func TestWebhooksWaitForEveryNode(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		r := &receiver{}
-		w := newWorldWith(t, pagerWebhook(t), r, "n1", "n2", "n3")
-		w.blockAPIFromStart("n3")
-		leader := w.waitLeader()
-		time.Sleep(30 * time.Second)
-		w.createSales(leader)
-		time.Sleep(30 * time.Second)
-		if got := r.uniqueEvents(); len(got) > 0 {
-			t.Fatalf("delivered %v while a node was unreachable", got)
-		}
-		w.net.HealAll()
-		time.Sleep(5 * time.Second)
-		w.createPair(w.waitLeader(), "stock", "c", "d")
-		w.waitUntil("what happens from then on is delivered", time.Second, func() bool {
-			all := r.uniqueEvents()
-			return len(all) == 2 && all[0]["pair_name"] == "stock" && all[1]["kind"] == "CHANGE"
-		})
-	})
-}

@@ -21,7 +21,7 @@ type claim struct {
 	challenge uint64 // the witness's latest challenge, echoed in the next report
 }
 
-// sameIncarnation is also true for an agent of an earlier release, which reports none.
+// sameIncarnation is also true if either is unknown.
 func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
 
 // acceptedByWitness notes that the witness has answered this incarnation.

@@ -92,16 +92,15 @@ func (s *State) considerShutdown(now Instant, o *out) {
 	replaceable := s.epoch.right == RightLeased && s.hasWitnessLease(now) && s.peer.met && s.partnerCanTakeOver(now)
 	switch {
 	case s.isPrimary() && replaceable:
-		// The mirror would be promoted when the leases have run out. An older witness starts no switchover, but it acts
-		// on a release at once.
+		// The mirror would be promoted when the leases have run out. The witness acts on a release at once.
 		s.beginRelease(false, "the host is shutting down, and no switchover has begun", o)
 		s.epoch.release.planned = true
 	case s.isPrimary():
 		// Without a release this host can serve again on its mirror's lease, even if the witness is still away.
 		o.note(true, "the host is shutting down without a switchover: %s", s.noSwitchoverReason(now))
 	case s.File.Primary != s.Self && s.primaryNeedsMirror(now) && !s.peer.plans.shuttingDown:
-		o.note(true, "the host is shutting down, and %s has not released commits: it cannot reach the witness, "+
-			"or its agent is of an earlier release", s.File.Primary)
+		o.note(true, "the host is shutting down, and %s has not released commits: it cannot reach the witness",
+			s.File.Primary)
 	}
 }
 

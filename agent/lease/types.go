@@ -315,7 +315,7 @@ type PartnerMessage struct {
 	Addresses          []string // the host's virtual IP addresses; not used here
 
 	Override     bool          // as in File
-	Incarnation  string        // the sender's; empty for an agent of an earlier release
+	Incarnation  string        // the sender's
 	Established  bool          // that incarnation was accepted before
 	Contested    bool          // the witness refuses that incarnation
 	IncumbentAge time.Duration // response with RefusedDuplicate: as in Contested
@@ -327,5 +327,5 @@ type PartnerMessage struct {
 	Resuming     bool          // a restarted primary does not know yet whether it serves; not used here
 
 	Marks  lineage.Marks
-	Health hosthealth.Verdict // of the sender's host; unknown for an agent of an earlier release
+	Health hosthealth.Verdict // of the sender's host
 }

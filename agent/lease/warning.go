@@ -52,7 +52,7 @@ type Warning struct {
 // failsPromotion reports whether a warning comes from the dry run of a promotion's required step.
 func failsPromotion(w Warning) bool { return w.NotReady && strings.HasPrefix(w.Code, "promote_") }
 
-// JoinWarnings returns the warnings with their remedies as one line, for logs and for clients of earlier releases.
+// JoinWarnings returns the warnings with their remedies as one line, for logs and for EngineState.warning.
 func JoinWarnings(list []Warning) string {
 	var parts []string
 	for _, w := range list {
@@ -60,7 +60,7 @@ func JoinWarnings(list []Warning) string {
 		if w.Remedy != "" {
 			text += "; " + w.Remedy
 		}
-		// Clients of earlier releases parse this exact form to find the command, so its wording must not change.
+		// Clients of 0.5.0 parse this exact form to find the command.
 		switch {
 		case w.Command != "" && w.CommandHost != "":
 			text += " (mend: on " + w.CommandHost + ": " + w.Command + ")"

@@ -29,6 +29,7 @@ func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 	return &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Heartbeat{Heartbeat: m}}
 }
 
+// pairReport converts a report. Nodes of 0.5.0 still read the three capabilities that are always true.
 func pairReport(p PairReport) *witnessv1.PairReport {
 	m := &witnessv1.PairReport{
 		Pair:                      transport.ToUTF8(p.Pair),
@@ -189,8 +190,7 @@ func encodeRequest(r lease.Request) witnessv1.Request {
 func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 	a := Answer{
 		Sequence: m.GetSequence(), Term: m.GetTerm(), ReportInterval: reportInterval(m),
-		Slower: int(min(m.GetSlower(), 1000)), Rest: m.GetRest(), Cluster: m.GetCluster(),
-		HighestSequence: m.GetHighestSequence(),
+		Cluster: m.GetCluster(), HighestSequence: m.GetHighestSequence(),
 	}
 	var problems []decodeProblem
 	for _, p := range m.GetPairs() {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link/transport"
-	"github.com/witnessd/witnessd/internal/pulse"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -107,7 +106,7 @@ func TestHeartbeatIsWhole(t *testing.T) {
 	fillFields(reflect.ValueOf(&h).Elem())
 	h.Pairs[0].Calm = false
 	m := heartbeatRequest(h).GetHeartbeat()
-	m.Same = []*witnessv1.Pulse{pulse.Extract(m.GetPairs()[0])} // only agents of an earlier release send it
+	m.Same = []*witnessv1.Pulse{{Promise: 1, ServesFor: 1, Position: 1, MirrorFlushed: 1, Replayed: 1}} // no longer sent
 	m.GetPairs()[0].GetEngine().GetWarnings()[0].Host = "filled in by the witness"
 	m.GetPairs()[0].GetRisks().GetWarnings()[0].Host = "likewise"
 	m.GetPairs()[0].GetEpochHosts()[0].Member = m.GetPairs()[0].GetMember() // sent without addresses

@@ -163,10 +163,6 @@ type Answer struct {
 	Superseded []string
 	// ReportInterval is how often to report while no pair is urgent. 0 means the policies' heartbeat interval.
 	ReportInterval time.Duration
-	// Slower and Rest are the load controls of earlier releases. The agent reads Slower only if ReportInterval is
-	// 0.
-	Slower int
-	Rest   bool
 	// Cluster is the answer to a cluster node, or nil. The receiver must validate it.
 	Cluster *witnessv1.ClusterAnswer
 	// HighestSequence is the highest one that the leader has from this agent process, if that is above Sequence.

@@ -28,7 +28,7 @@ func newPair(t *testing.T, name string) *campaign.Pair {
 		var acts []pair.Action
 		p.Watch, acts = pair.Step(r, p.Watch, &pair.ReportReceived{Report: pair.Report{
 			Host: m.Host, Member: m, Sequence: 1, Epoch: 1, Followed: 1, Revision: r.Revision, Serving: m.Host == "b",
-			Promise: policy.Lease, KnowsReplicas: true, FileKnown: true, Drill: pair.DrillReport{Knows: true},
+			Promise: policy.Lease, FileKnown: true,
 			Engine: pair.Engine{Following: m.Host == "a", Promotable: true, Run: "1", MaxReplicas: 8},
 		}}, 0)
 		if p.Watch.Pending.Active {
@@ -131,7 +131,10 @@ func TestCampaignSteps(t *testing.T) {
 }
 
 func TestCampaignsSpareAReclone(t *testing.T) {
-	s := campaign.FleetView{Pairs: []campaign.Pair{*newPair(t, "cloning"), *newPair(t, "idle")}}
+	var s campaign.FleetView
+	v := newView()
+	v.AddPairTo(&s, *newPair(t, "cloning"))
+	v.AddPairTo(&s, *newPair(t, "idle"))
 	s.Pairs[0].Record.Procedure = &pair.Procedure{Kind: pair.KindReclone, Step: pair.StepClone, Target: "c"}
 	drain := campaign.Campaign{ID: "x", Kind: campaign.Drain, Hosts: []pair.HostID{"b"}, AtOnce: 1}
 	if _, acts := campaign.Next(drain, campaign.Watch{}, s); len(acts) != 1 || acts[0].(campaign.Submit).Pair != "idle" {

@@ -31,7 +31,7 @@ type Pair struct {
 	PausedAt int64
 	// ResumedAt is when its last pause ended, in Unix milliseconds; 0: not known.
 	ResumedAt int64
-	// Admit applies the rules beyond the pair to a step; nil: only Drained counts.
+	// Admit applies the rules beyond the pair to a step. It is required wherever a step is checked or begun.
 	Admit func(Campaign, Pair, pair.AdminRequest) *pair.Refusal
 }
 
@@ -307,7 +307,7 @@ func armedOrPaused(r pair.Record) bool { return r.Armed() || r.Mode != pair.Mode
 // hasRecovered reports whether the campaign can stop waiting for a pair that it has touched. A drained host is
 // about to go away, so its failed readiness checks must not block the drain.
 func (c Campaign) hasRecovered(p Pair, now pair.Instant) bool {
-	if c.Kind == Drain { // if it releases commits, only a strict pair or an older agent arms now
+	if c.Kind == Drain { // if it releases commits, only a strict pair arms now
 		return armedOrPaused(p.Record) || pair.SettledForDrain(p.Record, p.Watch, now)
 	}
 	return checkProtected(p, now) == nil
@@ -348,7 +348,7 @@ func (c Campaign) runOn(host pair.HostID, state State, w Watch, s FleetView) (Wa
 		w.since = s.Now
 	case reachable && s.Now.Sub(w.since) >= readyTimeout:
 		return w, []Action{Move{Step{Host: host, State: Failed, Reason: ReasonStepFailed,
-			Detail: "its agent has not started the program; it may be of an older release"}}}
+			Detail: "its agent has not started the program"}}}
 	case !reachable && s.Now.Sub(w.since) >= recoveryTimeout:
 		return w, []Action{Move{Step{Host: host, State: Failed, Reason: pair.ReasonHostSilent,
 			Detail: fmt.Sprintf("its agent was unreachable for %v while the program ran", recoveryTimeout)}}}

@@ -29,10 +29,11 @@ func newFleet(t *testing.T, pairs int, kind campaign.Kind) *fleet {
 			Primary: "a", Mirror: "b", Members: [2]pair.Member{{Host: "a"}, {Host: "b"}}, Right: pair.RightLeased,
 			Mode: pair.ModeAutomatic, Policy: pair.DefaultPolicy(),
 		}
-		f.pairs = append(f.pairs, campaign.Pair{Record: r})
+		f.pairs = append(f.pairs, campaign.Pair{Record: r, Admit: admitUnlessDrained})
 	}
 	f.sendReports()
 	o := campaign.Order{Kind: kind, Hosts: []pair.HostID{"a"}, Program: "upgrade", AtOnce: 2}
+	o.KeepSynchronous = true // these primaries release no commits
 	if kind == campaign.Run {
 		o.Hosts = append(o.Hosts, "b")
 	}
@@ -346,4 +347,12 @@ func TestKeep(t *testing.T) {
 	if drained := campaign.Drained(kept); len(drained) != 1 || drained["b"].ID != "drained" {
 		t.Errorf("drained afterwards: %v", drained)
 	}
+}
+
+// admitUnlessDrained stands in for package admission.
+func admitUnlessDrained(_ campaign.Campaign, p campaign.Pair, request pair.AdminRequest) *pair.Refusal {
+	if _, isExchange := request.(pair.ExchangeRequest); isExchange || !p.Drained {
+		return nil
+	}
+	return &pair.Refusal{Reason: campaign.ReasonDrained, Detail: string(p.Record.Mirror) + " is drained"}
 }

@@ -44,9 +44,6 @@ func submitWhenCurrent(p Pair, request pair.AdminRequest, now pair.Instant) Acti
 
 // checkRequest returns why a step's request would be refused now, or nil. Every [Submit] has passed it.
 func (c Campaign) checkRequest(p Pair, request pair.AdminRequest, now pair.Instant) *pair.Refusal {
-	if p.Admit == nil {
-		p.Admit = admitUnlessDrained
-	}
 	if bad := p.Admit(c, p, request); bad != nil {
 		return bad
 	}
@@ -115,12 +112,4 @@ func (s Step) withRefusal(state State, bad *pair.Refusal) Step {
 	s.Reason = bad.Reason
 	s.Detail = strings.ToValidUTF8(bad.Detail[:min(len(bad.Detail), maxReasonBytes)], "")
 	return s
-}
-
-func admitUnlessDrained(c Campaign, p Pair, request pair.AdminRequest) *pair.Refusal {
-	if !p.Drained || request != c.adminRequest() {
-		return nil
-	}
-	mirror := string(p.Record.Mirror)
-	return &pair.Refusal{Reason: ReasonDrained, Detail: mirror + " is drained", Do: "witnessctl host undrain " + mirror}
 }

@@ -43,7 +43,7 @@ func newSites(t *testing.T, layouts ...string) *sites {
 			hosts = append(hosts, pair.Replica{Member: m, Spare: true})
 		}
 		name, policy := fmt.Sprintf("p%d", i), pair.DefaultPolicy()
-		f.pairs = append(f.pairs, campaign.Pair{Record: pair.Record{
+		f.pairs = append(f.pairs, campaign.Pair{Admit: admitUnlessDrained, Record: pair.Record{
 			ID: pair.ID(name), Name: name, Stage: pair.StageReady, Revision: 5, Epoch: 1, Right: pair.RightLeased,
 			Primary: hosts[0].Host, Mirror: hosts[1].Host, Members: [2]pair.Member{hosts[0].Member, hosts[1].Member},
 			Mode: pair.ModeAutomatic, Policy: policy, LongestLease: policy.Lease, Replicas: pair.NewReplicas(hosts[2:]),
@@ -72,7 +72,7 @@ func (f *sites) buildReport(r pair.Record, h pair.HostID) pair.Report {
 	rep := pair.Report{
 		Host: h, Sequence: uint64(f.now), TermHeard: f.term, Epoch: r.Epoch, Revision: r.Revision, Followed: r.Epoch,
 		RequestRevision: r.Revision, HearsPartner: linked, PrimaryPosition: 1000, Serving: h == r.Primary,
-		Sole: r.Right == pair.RightSole, Lag: pair.ReplicaLag{Replayed: time.Second}, KnowsReplicas: true,
+		Sole: r.Right == pair.RightSole, Lag: pair.ReplicaLag{Replayed: time.Second},
 		Engine: pair.Engine{Following: linked && h != r.Primary, Promotable: true, Position: 1000, Run: fmt.Sprint(f.now)},
 	}
 	_, rep.Drained = campaign.Drained(append(f.all, f.c))[h]
@@ -183,7 +183,7 @@ func (f *sites) loseHosts(hosts string) {
 // startCampaign starts a campaign on hosts, one pair at a time. Sites are left for the south.
 func (f *sites) startCampaign(kind campaign.Kind, hosts string) {
 	f.t.Helper()
-	o := campaign.Order{Kind: kind, AtOnce: 1, To: "site=south", SiteOff: "site=north"}
+	o := campaign.Order{KeepSynchronous: true, Kind: kind, AtOnce: 1, To: "site=south", SiteOff: "site=north"}
 	for _, h := range hosts {
 		o.Hosts = append(o.Hosts, pair.HostID(h))
 	}

@@ -20,7 +20,6 @@ func TestUnlistedHostSupersedesBreakGlass(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, o, a, b := newArmedPair(t)
 				runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
-				c.raiseFormatLevel()
 				s := c.newAgent(o, "s", "id-s", "1")
 				s.id, s.pairReport.Epoch, s.pairReport.EpochPrimary, s.pairReport.EpochMirror = a.id, 1_000_004, "s", "a"
 				a.sendHeartbeat(func(r *pair.Report) {

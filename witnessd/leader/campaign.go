@@ -77,7 +77,7 @@ func (t *Term) runCampaignAction(c campaign.Campaign, act campaign.Action) {
 		}
 	case campaign.Finish:
 		a.Outcome.Ended = t.Wall()
-		if c.Kind == campaign.Drain && t.Ledger.SupportsMarks() {
+		if c.Kind == campaign.Drain {
 			a.Outcome.Boots = t.observeFleet(nil).EncodeBoots(c.Hosts...)
 		}
 		t.proposeCampaignEntry(c, ledger.EncodeEndCampaign(c.ID, a.Outcome, a.Left))

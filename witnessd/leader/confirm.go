@@ -130,7 +130,7 @@ func (t *Term) sendAnswer(q *pendingRequest) {
 	}
 	a := Answer{
 		Sequence: q.sequence, Term: t.number, Pairs: make([]PairAnswer, 0, len(h.pairs)),
-		ReportInterval: t.reportInterval(), Slower: Slower(t.pairedHosts), HighestSequence: q.highest,
+		ReportInterval: t.reportInterval(), HighestSequence: q.highest,
 	}
 	var run ProgramOrder
 	if c, ok := t.Ledger.Drain(host); ok && c.Kind == campaign.Run && h.program.Campaign != c.ID {
@@ -147,7 +147,7 @@ func (t *Term) sendAnswer(q *pendingRequest) {
 			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
 			Shared:        report.Shared.Revision, Run: run, MirrorDrained: t.mirrorDrained(ps),
 			IncumbentAge: decision.IncumbentAge, PartnerIncarnation: decision.PartnerIncarnation, Challenge: decision.Challenge,
-			SiteCandidate: decision.SiteCandidate, Task: decision.Task, Marks: t.supportedMarks(decision.Marks),
+			SiteCandidate: decision.SiteCandidate, Task: decision.Task, Marks: decision.Marks,
 			SettingsCheck: ps.nextSettingsCheck(host), LocalDataCheck: decision.LocalDataCheck,
 		})
 	}

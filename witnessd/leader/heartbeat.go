@@ -94,10 +94,6 @@ func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt
 			report.Request = pair.RequestNone
 		}
 	}
-	if !t.Ledger.SupportsSharedConfig() {
-		report.Member.Place = known.Place // a node of an older release could not read it in the log
-	}
-	report.Override = report.Override && t.Ledger.SupportsOverrides() // until then the host is ahead, and keeps running
 	if ps.record.Replicas != nil || ps.record.Policy.Sites != (pair.Sites{}) {
 		_, report.Drained = t.Ledger.Drain(report.Host)
 	}
@@ -233,7 +229,7 @@ func (h *host) findPair(id pair.HostID, r *Report) *pairState {
 // reportForPair returns the heartbeat's i-th report for a pair, with the session's fields filled in. State that belongs
 // to another pair is dropped; it only shows that the instance may not be free (rule R16).
 func reportForPair(b *receivedHeartbeat, i int, id pair.ID) pair.Report {
-	report := b.ReportAt(i)
+	report := b.Reports[i].Said
 	if of := b.Reports[i].Pair; of != "" && of != id {
 		report = pair.Report{OtherRight: true, Complaint: report.Complaint, FenceLevel: report.FenceLevel,
 			FenceNote: report.FenceNote, Watchdog: report.Watchdog, Member: report.Member, Engine: report.Engine,

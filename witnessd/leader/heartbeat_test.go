@@ -292,23 +292,13 @@ func TestChangeQuotaAllowsExposure(t *testing.T) {
 	})
 }
 
-// TestPlace: a host's failure domains are recorded only once every node supports them.
-func TestPlace(t *testing.T) {
+func TestPlaceIsRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, a, _ := newArmedPair(t)
-		beat := func() (place string, index uint64) {
-			runAndSettle(func() { a.sendHeartbeat(nil) })
-			r, _ := c.ledger.PairByName("sales")
-			return string(r.Members[0].Place), c.ledger.AppliedIndex()
-		}
-		_, before := beat()
 		a.pairReport.Member.Place = "rack=4,site=north"
-		if place, index := beat(); place != "" || index != before {
-			t.Errorf("while a node cannot read it: place %q, %d entries", place, index-before)
-		}
-		c.raiseFormatLevel()
-		if place, _ := beat(); place != "rack=4,site=north" {
-			t.Errorf("afterwards: place %q", place)
+		runAndSettle(func() { a.sendHeartbeat(nil) })
+		if r, _ := c.ledger.PairByName("sales"); r.Members[0].Place != "rack=4,site=north" {
+			t.Errorf("place %q", r.Members[0].Place)
 		}
 	})
 }
@@ -343,4 +333,39 @@ func TestNoNudgeWhileAnAnswerIsPending(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestRepeatedReports: unchanged heartbeats keep a pair stable, and their absence is detected in time.
+func TestRepeatedReports(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, o, a, b := newArmedPair(t)
+		repeat := func(host *agent, promise time.Duration) {
+			host.sendHeartbeat(func(r *pair.Report) {
+				r.Promise = promise
+				r.Engine.Position++
+				host.pairReport.Engine.Position = r.Engine.Position
+			})
+		}
+		for range 100 {
+			runAndSettle(func() { repeat(a, 0); repeat(b, time.Second) })
+			live := c.readPair(o, "sales")
+			pairReport, ago, _ := live.Watch.SeenOf(live.Record, "a", live.Now)
+			if lease, why := a.lastLease(); lease != 3*time.Second || ago > 200*time.Millisecond || pairReport.Engine.Position != a.pairReport.Engine.Position {
+				t.Fatalf("lease %v %s, reported %v ago at position %d", lease, why, ago, pairReport.Engine.Position)
+			}
+		}
+		live := c.readPair(o, "sales")
+		ends := time.Now().Add(live.Watch.LeaseUntil.Sub(live.Now))
+		for time.Until(ends) > 200*time.Millisecond {
+			runAndSettle(func() { repeat(b, time.Second) })
+		}
+		repeat(b, 0)
+		time.Sleep(time.Until(ends) - time.Millisecond)
+		if c.hasEvent(pair.FactPromoted) {
+			t.Fatal("promoted before the lease's end")
+		}
+		if runAndSettle(func() {}); !c.hasEvent(pair.FactPromoted) {
+			t.Error("not promoted")
+		}
+	})
 }

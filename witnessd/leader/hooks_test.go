@@ -21,8 +21,7 @@ func (a *agent) hooksRecorded() uint64 {
 	return answer.Pairs[0].HooksRecorded
 }
 
-// TestHooks: hook results become events and are acknowledged. An event's host is recorded only once every node
-// supports that field.
+// TestHooks: hook results become events and are acknowledged.
 func TestHooks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
@@ -34,19 +33,12 @@ func TestHooks(t *testing.T) {
 		runAndSettle(func() { b.sendHooks(b.id, hook) })
 		runAndSettle(func() { b.sendHeartbeat(nil) })
 		f := newest().Fact
-		if f.Kind != pair.FactHookDone || f.Host != "a" || f.Cause != "hook notify on b for mirror (epoch 0) done after 0s" {
-			t.Errorf("before every node reads the host: %+v", f)
+		if f.Kind != pair.FactHookDone || f.Host != "b" || f.Cause != "hook notify on b for mirror (epoch 0) done after 0s" {
+			t.Errorf("the event is %+v", f)
 		}
-		c.log.set(func() {
-			c.log.index++
-			c.ledger.Apply(c.log.index, c.log.term, ledger.EncodeRaise(1))
-		})
 		hook.Sequence++
 		runAndSettle(func() { b.sendHooks(b.id, hook) })
 		runAndSettle(func() { b.sendHeartbeat(nil); a.sendHeartbeat(nil) })
-		if f := newest().Fact; f.Host != "b" {
-			t.Errorf("afterwards: %+v", f)
-		}
 		if b.hooksRecorded() != 2 || a.hooksRecorded() != 0 {
 			t.Errorf("b received %d, a %d; want 2, 0", b.hooksRecorded(), a.hooksRecorded())
 		}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -30,14 +29,6 @@ func (l *markLog) nextDeadline() pair.Instant {
 	return l.nextAll
 }
 
-// supportedMarks returns no marks while an older node would stop at them. Agents then make none.
-func (t *Term) supportedMarks(m lineage.Marks) lineage.Marks {
-	if !t.Ledger.SupportsMarks() {
-		return lineage.Marks{}
-	}
-	return m
-}
-
 // logMarks proposes the marks that are due. It compares them with the ledger, so the next batch repeats a lost entry.
 func (t *Term) logMarks() {
 	l := &t.markLog
@@ -53,7 +44,7 @@ func (t *Term) logMarks() {
 	for id, ps := range due {
 		ps.loggedMarks = ps.watch.Marks(ps.record)
 		stored, _ := t.Ledger.Pair(id)
-		m := stored.Marks.Merge(t.supportedMarks(ps.loggedMarks))
+		m := stored.Marks.Merge(ps.loggedMarks)
 		if m.Acknowledged != stored.Marks.Acknowledged || m.Timeline != stored.Marks.Timeline {
 			batch = append(batch, ledger.PairMarks{Pair: id, Marks: m})
 		}

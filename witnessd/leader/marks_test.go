@@ -9,8 +9,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestMarksAreLogged: marks enter the log in a slow batch and when the hosts fall silent, never per heartbeat, and
-// not before every node can read them.
+// TestMarksAreLogged: marks enter the log in a slow batch and when the hosts fall silent, never per heartbeat.
 func TestMarksAreLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, a, b := newArmedPair(t)
@@ -30,12 +29,6 @@ func TestMarksAreLogged(t *testing.T) {
 			return r.Marks
 		}
 
-		write(20)
-		if answer, _ := b.lastAnswer(); logged() != (lineage.Marks{}) || answer.Pairs[0].Marks != (lineage.Marks{}) {
-			t.Fatalf("beside an older node: logged %+v, answered %+v", logged(), answer.Pairs[0].Marks)
-		}
-
-		c.raiseFormatLevel()
 		first := c.ledger.AppliedIndex()
 		write(50)
 		entries, lag := c.ledger.AppliedIndex()-first, mark.Offset-logged().Acknowledged.Offset

@@ -25,7 +25,7 @@ type proposalOutcome struct {
 // proposal in flight, which its watch marks as pending (rule R3).
 func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 	c := p.Command
-	c.At, c.Marks = t.Wall(), t.supportedMarks(c.Marks)
+	c.At = t.Wall()
 	switch b := c.Body.(type) {
 	case pair.StartProcedure:
 		b.Procedure.Started = c.At
@@ -34,12 +34,6 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		b.Drill.Started = c.At
 		c.Body = b
 	case pair.Note:
-		if t.Ledger.Level() < 1 { // an older node would stop at this field; the text also names the host
-			b.Host = ""
-		}
-		if !t.Ledger.SupportsOutages() || (b.Kind == pair.FactCommitsSaved && !t.Ledger.SupportsMarks()) { // likewise
-			b.Toll = nil
-		}
 		if b.Toll != nil && !t.Ledger.SupportsDiscard() {
 			b.Toll = omitDiscarded(*b.Toll)
 		}
@@ -51,16 +45,8 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		if !t.Ledger.SupportsDiscard() || ps.record.MeasuredByDrill() {
 			b = nameDiscardedInCause(b)
 		}
-		// Omit the Toll (the failover's cost) if an older node could not read it. Omit it for a drill too, unless
-		// an older node would then forget the last cost.
-		if !t.Ledger.SupportsSharedConfig() || (t.Ledger.SupportsOutages() && ps.record.MeasuredByDrill()) {
+		if ps.record.MeasuredByDrill() { // the drill records what it measures, and the last real cost stays
 			b.Toll = nil
-		}
-		if b.Toll != nil && !t.Ledger.SupportsExaminations() {
-			toll := *b.Toll
-			toll.Former = ""
-			toll.FormerEpoch = 0
-			b.Toll = &toll
 		}
 		if b.Toll != nil && !t.Ledger.SupportsDiscard() {
 			b.Toll = omitDiscarded(*b.Toll)
@@ -73,10 +59,6 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 	}
 	ps.proposal++
 	ps.applied = 0
-	if needsReplicaSupport(c.Body) && !t.Ledger.SupportsReplicas() {
-		t.deferUnsupported(ps)
-		return
-	}
 	t.submitEntry(proposalOutcome{pair: c.Pair, proposal: ps.proposal}, ledger.EncodeCommand(c))
 }
 

@@ -16,16 +16,16 @@ import (
 func TestReportInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
-		expect := func(interval time.Duration, slower int) {
+		expect := func(interval time.Duration) {
 			t.Helper()
 			runAndSettle(func() { a.sendHeartbeat(nil) })
-			if got, _ := a.lastAnswer(); got.ReportInterval != interval || got.Slower != slower {
-				t.Errorf("interval %v and %d %% slower, want %v and %d", got.ReportInterval, got.Slower, interval, slower)
+			if got, _ := a.lastAnswer(); got.ReportInterval != interval {
+				t.Errorf("interval %v, want %v", got.ReportInterval, interval)
 			}
 		}
 		for i := 1; i <= 600; i++ {
 			if i == 250 {
-				expect(0, 0)
+				expect(0)
 			}
 			if _, err := o.Create(t.Context(), pairSpec(fmt.Sprint("p", i), hostName(i, 0), hostName(i, 1))); err != nil {
 				t.Fatal(err)
@@ -34,11 +34,11 @@ func TestReportInterval(t *testing.T) {
 		if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "p600", Wish: pair.RemoveRequest{}}); err != nil {
 			t.Fatal(err)
 		}
-		expect(1800*time.Millisecond, 20)
+		expect(1800 * time.Millisecond)
 		c.endTerm()
 		o = c.startTerm()
 		a.join(o)
-		expect(1800*time.Millisecond, 20)
+		expect(1800 * time.Millisecond)
 		if got := c.readPair(o, "sales").Watch.InitialInterval; got != 1800*time.Millisecond {
 			t.Errorf("the new leader waits %v for first reports", got)
 		}

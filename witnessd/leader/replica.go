@@ -47,28 +47,3 @@ func (t *Term) preparePromotion(ps *pairState, req pair.PromoteReplicaRequest, l
 	req.CanFence = req.Spared == ""
 	return req
 }
-
-// needsReplicaSupport reports whether an older node would stop at a command that agents' reports alone can cause. That
-// happens after the restore of a backup from before replicas were supported. Package rpc checks operators' requests.
-func needsReplicaSupport(body pair.Body) bool {
-	switch b := body.(type) {
-	case pair.SetReplica, pair.DisarmSite:
-		return true
-	case pair.Adopt:
-		return b.Mirror != "" || b.Replicas != nil
-	default:
-		return false
-	}
-}
-
-// deferUnsupported drops a pending command after a delay, so that the pair decides again. Adopting an epoch without
-// its replicas instead could reopen a former primary (rule R25).
-func (t *Term) deferUnsupported(ps *pairState) {
-	if ps.drops == 0 {
-		t.Logger.Warn("the pair's hosts report replicas, which not every node supports: start and upgrade all nodes",
-			"pair", ps.record.Name)
-	}
-	ps.waiter.sendReply(Reply{}, ErrBusy)
-	ps.waiter, ps.drops, ps.dropAt = nil, ps.drops+1, t.now.Add(maxDropDelay)
-	t.scheduleTimer(ps)
-}

@@ -38,7 +38,7 @@ func (c *testLeader) addSpare(o *leader.Term, host pair.HostID) error {
 }
 
 func supportReplicas(r *pair.Report) {
-	r.KnowsReplicas, r.Engine.MaxReplicas, r.Followed = true, pair.MaximumReplicas, 1
+	r.Engine.MaxReplicas, r.Followed = pair.MaximumReplicas, 1
 	r.Member.SystemID = r.Engine.SystemID
 }
 
@@ -177,9 +177,9 @@ func TestPromotionFencesBothMembers(t *testing.T) {
 	}
 }
 
-// TestAdoptionWaitsForReplicaSupport restores a backup of an older format level, after which s became the primary.
-// Nothing may be written that stops an older node, and no former primary may be adopted instead (rule R25).
-func TestAdoptionWaitsForReplicaSupport(t *testing.T) {
+// TestAdoptionOfUnknownReplica restores a backup without replicas, after which s became the primary. No former primary
+// may be adopted instead (rule R25).
+func TestAdoptionOfUnknownReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
@@ -190,13 +190,7 @@ func TestAdoptionWaitsForReplicaSupport(t *testing.T) {
 			hosts = append(hosts, pair.Replica{Member: pair.Member{Host: host.who.Host, Instance: "db"}, Spare: true})
 			host.pairReport.EpochHosts, host.pairReport.EpochMirror = &hosts, "b"
 		}
-		before := c.ledger.AppliedIndex()
-		reportFor(10*time.Second, a, b, s)
-		if answer, _ := s.lastAnswer(); c.ledger.AppliedIndex() != before || len(answer.Removed) > 0 {
-			t.Fatalf("events %v, and s is told %+v", c.eventKinds(), answer)
-		}
-		c.raiseFormatLevel()
-		reportFor(2*time.Second, a, b, s)
+		reportFor(12*time.Second, a, b, s)
 		if r := c.readPair(o, "sales").Record; r.Stage != pair.StageReady || r.Primary != "s" || !r.IsReplica("a") {
 			t.Errorf("adopted as %+v", r)
 		}

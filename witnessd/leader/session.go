@@ -22,7 +22,7 @@ type Agent struct {
 	Start       string // id of this process start
 	Version     string
 	HTTPAddress string
-	Incarnation string // of this boot of its machine; empty: the agent is of an earlier release
+	Incarnation string // of this boot of its machine
 	Address     string // where it connects from, as its node saw it
 }
 
@@ -43,26 +43,12 @@ type Heartbeat struct {
 	Sequence  uint64
 	TermHeard pair.Term
 	Reports   []Report
-	// Pulses holds one delta per report if several heartbeats share Reports; otherwise it is nil.
-	Pulses []pair.Pulse
 	// NeedsLease is set if a late answer can stop a database or cost a quorum. Such heartbeats are handled first.
 	NeedsLease bool
 	// ReportInterval is as in [pair.Report.Interval].
 	ReportInterval time.Duration
 	// Cluster is nil unless the agent serves corosync-qdevice.
 	Cluster *ClusterReport
-}
-
-// ReportAt returns the i-th report with its pulse applied.
-func (hb *Heartbeat) ReportAt(i int) pair.Report {
-	report := hb.Reports[i].Said
-	if hb.Pulses != nil {
-		p := hb.Pulses[i]
-		report.Promise = p.Promise
-		report.Engine.Position = p.Position
-		report.Shown = p.Shown
-	}
-	return report
 }
 
 // ProgramOrder orders a host to run a program, once per campaign.
@@ -106,10 +92,6 @@ type Answer struct {
 	Superseded []pair.ID
 	// ReportInterval is how often a host reports while nothing is urgent; 0 means the interval of its policies.
 	ReportInterval time.Duration
-	// Slower takes its place for agents of earlier releases, see [Slower].
-	Slower int
-	// Rest is never set by a term: ReportInterval has replaced it.
-	Rest bool
 	// Cluster is nil unless the host is a node of a cluster.
 	Cluster *ClusterAnswer
 	// HighestSequence is the highest one received from this start, if that is above Sequence (rule R31).
@@ -344,6 +326,3 @@ func (t *Term) forgetIdleHosts(now pair.Instant) {
 		}
 	}
 }
-
-// Slower returns by how many percent agents of earlier releases lengthen their report interval.
-func Slower(hosts int) int { return min(max(0, hosts-1000)/10, 1000) }

@@ -40,7 +40,7 @@ type Audit struct {
 	Asked    AuditDetails
 }
 
-// EncodeAudit returns a log entry that holds only an audit record. Propose it only if [Ledger.SupportsAudit].
+// EncodeAudit returns a log entry that holds only an audit record.
 func EncodeAudit(a Audit) []byte { return a.With([]byte{format}) }
 
 // With appends the audit record to the log entry of the change, so that both are committed atomically. Apply then
@@ -50,9 +50,6 @@ func (a Audit) With(change []byte) []byte {
 		AtMs: a.At, Pair: string(a.Pair), PairName: a.PairName, By: a.By, Asked: fromAsked(a.Asked),
 	}})
 }
-
-// SupportsAudit reports whether every node can decode audit entries.
-func (l *Ledger) SupportsAudit() bool { return l.Level() >= levelAudit }
 
 // applyAudit adds an audit event to the history and to its pair's retained events. If the entry also carries a
 // change, that change has just been applied or refused.

@@ -91,19 +91,15 @@ func TestLargestSiteFailover(t *testing.T) {
 	}
 }
 
-// TestRestartEntryOmitsReplicas: but not while a node of an earlier release may have to apply it.
 func TestRestartEntryOmitsReplicas(t *testing.T) {
-	for level, want := range map[uint32]int{levelMaintenance: 4, levelMarks: 2} {
-		n := newNode(t)
-		n.applyEntry(EncodeRaise(level))
-		order := campaign.Order{Kind: campaign.Restart, Pairs: n.createReplicatedPairs(2), AtOnce: 1}
-		plan, _ := campaign.Plan(order, n.Pairs(), nil)
-		plan.ID = "x"
-		entry, steps := n.EncodePlan(plan)
-		n.applyEntry(entry)
-		if got := n.campaign("x"); steps != want || !reflect.DeepEqual(got, plan) {
-			t.Errorf("level %d: %d steps became %+v, want %d and %+v", level, steps, got, want, plan)
-		}
+	n := newNode(t)
+	order := campaign.Order{Kind: campaign.Restart, Pairs: n.createReplicatedPairs(2), AtOnce: 1}
+	plan, _ := campaign.Plan(order, n.Pairs(), nil)
+	plan.ID = "x"
+	entry, steps := EncodePlan(plan)
+	n.applyEntry(entry)
+	if got := n.campaign("x"); steps != 2 || !reflect.DeepEqual(got, plan) {
+		t.Errorf("%d steps became %+v, want 2 and %+v", steps, got, plan)
 	}
 }
 
@@ -112,7 +108,7 @@ func (n *node) writeRestartAndBoots() {
 	order := campaign.Order{Kind: campaign.Restart, Pairs: n.createReplicatedPairs(1), AtOnce: 1}
 	plan, _ := campaign.Plan(order, n.Pairs(), nil)
 	plan.ID = "restart-9"
-	entry, _ := n.EncodePlan(plan)
+	entry, _ := EncodePlan(plan)
 	if r := n.applyEntry(entry); r.Refusal != nil {
 		n.t.Fatal(r.Refusal)
 	}

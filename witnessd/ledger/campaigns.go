@@ -11,12 +11,6 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelMaintenance is the format level that adds scheduled campaigns and the preferred primary.
-const levelMaintenance = 8
-
-// SupportsMaintenance reports whether every node can decode the entries of levelMaintenance.
-func (l *Ledger) SupportsMaintenance() bool { return l.Level() >= levelMaintenance }
-
 // Campaigns returns all retained campaigns, oldest first. The caller must not modify them.
 func (l *Ledger) Campaigns() []campaign.Campaign {
 	l.mu.RLock()
@@ -40,10 +34,10 @@ func EncodeStartCampaign(c campaign.Campaign) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_StartCampaign{StartCampaign: fromCampaign(c)}})
 }
 
-// EncodePlan is EncodeStartCampaign in the shortest form that every node can apply. It also returns how many steps the
-// entry lists: those that restart replicas follow from the records, and would not fit for a large fleet.
-func (l *Ledger) EncodePlan(c campaign.Campaign) (entry []byte, steps int) {
-	if c.Kind != campaign.Restart || !l.SupportsMarks() {
+// EncodePlan is EncodeStartCampaign in its shortest form. It also returns how many steps the entry lists: those that
+// restart replicas follow from the records, and would not fit for a large fleet.
+func EncodePlan(c campaign.Campaign) (entry []byte, steps int) {
+	if c.Kind != campaign.Restart {
 		return EncodeStartCampaign(c), len(c.Steps)
 	}
 	c.Steps = slices.DeleteFunc(slices.Clone(c.Steps), func(s campaign.Step) bool { return s.Replica })

@@ -11,12 +11,6 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelClusters is the format level that adds corosync clusters.
-const levelClusters = 7
-
-// SupportsClusters reports whether every node can decode corosync clusters.
-func (l *Ledger) SupportsClusters() bool { return l.Level() >= levelClusters }
-
 // clusterEntry is a cluster or its tombstone, with its retained events.
 type clusterEntry struct {
 	record cluster.Record

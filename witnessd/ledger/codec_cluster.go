@@ -7,7 +7,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// EncodeClusterCommand returns the log entry for a cluster's command. Propose it only if [Ledger.SupportsClusters].
+// EncodeClusterCommand returns the log entry for a cluster's command.
 func EncodeClusterCommand(c cluster.Command) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_Cluster{Cluster: &logv1.ClusterCommand{
 		Next: fromCluster(c.Next), Term: uint64(c.Term), AtMs: c.At,

@@ -11,11 +11,9 @@ import (
 // Level is the highest log format level that this release can decode. Each level adds entries or fields.
 const Level = 11
 
-// levelOverrides is the format level that adds the adoption of break-glass epochs.
-const levelOverrides = 5
-
-// SupportsOverrides reports whether every node can decode the adoption of a break-glass epoch.
-func (l *Ledger) SupportsOverrides() bool { return l.Level() >= levelOverrides }
+// MinLevel is the format level of release 0.5.0, which every node must support. A leader raises the log to it before
+// it serves, so entries up to this level can always be proposed. Lower levels occur only in stored logs and backups.
+const MinLevel = 10
 
 // Cursor is a webhook's delivery position in the history.
 type Cursor struct {

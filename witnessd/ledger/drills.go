@@ -5,12 +5,6 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelDrills is the format level that adds drills and campaigns.
-const levelDrills = 4
-
-// SupportsDrills reports whether every node can decode drills and campaigns.
-func (l *Ledger) SupportsDrills() bool { return l.Level() >= levelDrills }
-
 func fromDrill(d *pair.Drill) *logv1.Drill {
 	if d == nil {
 		return nil

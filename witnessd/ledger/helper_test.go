@@ -10,6 +10,17 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
+// The format levels that only old logs have below them, named after what each has added.
+const (
+	levelDrills       = 4
+	levelReplicas     = 6
+	levelClusters     = 7
+	levelMaintenance  = 8
+	levelMarks        = 9
+	levelExaminations = 10
+	levelHealth       = 10
+)
+
 // node drives a ledger as the replicated log would, with commands based on the ledger's current state.
 type node struct {
 	*Ledger

@@ -9,8 +9,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// EncodeSetLabels returns the log entry that replaces a pair's labels, which must be valid. Propose it only if
-// [Ledger.SupportsAudit].
+// EncodeSetLabels returns the log entry that replaces a pair's labels, which must be valid.
 func EncodeSetLabels(id pair.ID, labels []string) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_SetLabels{SetLabels: fromLabels(id, labels)}})
 }

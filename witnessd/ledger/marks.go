@@ -6,12 +6,6 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelMarks is the format level that adds the marks of rule R27, a pair's sites, and the typed causes of events.
-const levelMarks = 9
-
-// SupportsMarks reports whether every node can decode marks.
-func (l *Ledger) SupportsMarks() bool { return l.Level() >= levelMarks }
-
 // PairMarks is one pair's part of a batch of marks.
 type PairMarks struct {
 	Pair  pair.ID

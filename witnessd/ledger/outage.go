@@ -13,15 +13,6 @@ import (
 // levelOutages is the format level that adds costs for outages without a failover, and costs as JSON in events.
 const levelOutages = 5
 
-// SupportsOutages reports whether every node can decode the costs of outages.
-func (l *Ledger) SupportsOutages() bool { return l.Level() >= levelOutages }
-
-// levelExaminations is the format level that adds [pair.Toll.Former] and the event that confirms such a cost.
-const levelExaminations = 10
-
-// SupportsExaminations reports whether every node can decode a cost that awaits the former primary's rejoin.
-func (l *Ledger) SupportsExaminations() bool { return l.Level() >= levelExaminations }
-
 // measuredCost returns the cost that a command has completed, as JSON, or "". The hash chain covers the result,
 // so every release must produce the same bytes, and below levelOutages it is always empty.
 func (s *state) measuredCost(before, after pair.Record) string {

@@ -8,12 +8,6 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelReplicas is the format level that adds replicas, strict pairs and site failover.
-const levelReplicas = 6
-
-// SupportsReplicas reports whether every node can decode replicas, strict pairs and site failover.
-func (l *Ledger) SupportsReplicas() bool { return l.Level() >= levelReplicas }
-
 // fromReplicaCommand is the last part of fromCommand: replicas and sites.
 func fromReplicaCommand(m *logv1.PairCommand, body pair.Body) {
 	switch b := body.(type) {

@@ -5,12 +5,6 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelShared is the format level that adds shared settings and pg_hba.conf rules, restarts, and host locations.
-const levelShared = 3
-
-// SupportsSharedConfig reports whether every node can decode shared configuration and restarts.
-func (l *Ledger) SupportsSharedConfig() bool { return l.Level() >= levelShared }
-
 func fromShared(s *pair.Shared) *logv1.Shared {
 	if s == nil {
 		return nil

@@ -34,7 +34,7 @@ type Token struct {
 	Expires int64 // wall clock in milliseconds
 }
 
-// EncodeCreateToken returns the log entry that creates a token. Propose it only if [Ledger.SupportsAudit].
+// EncodeCreateToken returns the log entry that creates a token.
 func EncodeCreateToken(t Token, at int64) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_CreateToken{CreateToken: &logv1.CreateToken{
 		Token: fromToken(t), AtMs: at,

@@ -36,5 +36,5 @@
 //     mirror to read, although an administrator can write there.
 //   - An unrelated, newer database in the primary's directory is accepted, so that a restore or upgrade in place needs
 //     no confirmation. The agent keeps no file in tablespaces, and so misses their revert.
-//   - Older agents and nodes take part without the newer safeguards, so that upgrades need no downtime.
+//   - Agents and nodes of the last release lack the newer safeguards, so that upgrades need no downtime.
 package pair

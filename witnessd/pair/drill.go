@@ -14,7 +14,6 @@ import (
 
 // DrillReport is an agent's report on its part in a drill.
 type DrillReport struct {
-	Knows   bool   // the agent supports drills
 	Unable  string // why the host cannot take part in drills
 	Drill   string // id of the drill that the fields below describe
 	Writing bool
@@ -76,9 +75,9 @@ func DrillVerdict(r Record, w Watch, now Instant) Verdict {
 		if !w.Fresh(r, m.Host, now) {
 			continue // already reported by requireNoWarnings
 		}
-		q.require(reported.Drill.unableReason() == "", string(m.Host)+" can take part", ReasonDrillUnknown,
+		q.require(reported.Drill.Unable == "", string(m.Host)+" can take part", ReasonDrillUnknown,
 			func() string {
-				return fmt.Sprintf("%s: %s", m.Host, cmp.Or(reported.Drill.unableReason(), "its agent and engine support drills"))
+				return fmt.Sprintf("%s: %s", m.Host, cmp.Or(reported.Drill.Unable, "its agent and engine support drills"))
 			})
 	}
 	return q.verdict
@@ -140,13 +139,6 @@ func (q *checklist) requireNoWarnings(r Record, w Watch, now Instant) {
 			return fmt.Sprintf("%s: %s", host.Host, cmp.Or(wrong, "no warning"))
 		})
 	}
-}
-
-func (d DrillReport) unableReason() string {
-	if !d.Knows {
-		return "its agent is too old to support drills: upgrade it"
-	}
-	return d.Unable
 }
 
 // CheckDrillDegree returns why the pair's policy rules out a drill of that degree, or nil.

@@ -27,7 +27,7 @@ func writerStarted(l *leader) func(*pair.Report) {
 // writerCounted is the writer's final report.
 func writerCounted(l *leader, lost int) func(*pair.Report) {
 	return func(r *pair.Report) {
-		r.Drill = pair.DrillReport{Knows: true, Drill: l.r.Drill.ID, Counted: true, Rows: 100, Lost: lost, Away: 3 * time.Second,
+		r.Drill = pair.DrillReport{Drill: l.r.Drill.ID, Counted: true, Rows: 100, Lost: lost, Away: 3 * time.Second,
 			Home: 300 * ms}
 	}
 }
@@ -147,8 +147,6 @@ func TestDrillRefused(t *testing.T) {
 		{"certificate about to expire", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.Warning = "its certificate expires in 3 days" })
 		}, pair.ReasonHostWarns},
-		{"agent of an older release", func(l *leader) { l.sendReport("a", func(r *pair.Report) { r.Drill = pair.DrillReport{} }) },
-			pair.ReasonDrillUnknown},
 		{"engine without a writer", func(l *leader) { l.sendReport("a", func(r *pair.Report) { r.Drill.Unable = "no writer" }) },
 			pair.ReasonDrillUnknown},
 	} {

@@ -15,7 +15,6 @@ type Event interface{ isEvent() }
 type ReportReceived struct {
 	Report  Report
 	Receipt Instant // when the leader received the report, never when a relay did (R1)
-	Slower  int     // only copied to LastReport; superseded by Report.Interval
 }
 
 // HooksReported carries the results of a host's hooks, oldest first. The host repeats them in each heartbeat
@@ -251,10 +250,3 @@ func (Propose) isAction()  {}
 func (Reply) isAction()    {}
 func (Nudge) isAction()    {}
 func (RunFence) isAction() {}
-
-// Pulse holds the fields of a report that change with every heartbeat.
-type Pulse struct {
-	Promise  time.Duration
-	Position uint64
-	Shown    any
-}

@@ -97,7 +97,7 @@ type Fact struct {
 	Cause     string // a sentence without a final period
 	By        string // operator, empty for the witness itself
 
-	// These give Cause in typed form, where they apply. They are zero while a node of an earlier release is left.
+	// These give Cause in typed form, where they apply. They are zero in facts that earlier releases recorded.
 	ProcedureKind ProcedureKind
 	Reason        Reason
 }

@@ -38,7 +38,7 @@ func trackChallenge(r Record, w *Watch, rep *Report) {
 // duplicateLeases is how long a duplicate is still displayed after its last report, in leases.
 const duplicateLeases = 3
 
-// sameIncarnation is also true for an agent of an earlier release, which reports none.
+// sameIncarnation is also true if either is unknown.
 func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
 
 // matchesIncarnation reports whether an incarnation needs no admission: it sent this report, or its agent names none.

@@ -103,7 +103,6 @@ func (l *leader) buildReport(h pair.HostID) pair.Report {
 		Member: pair.Member{Host: h, Instance: "db", LinkAddress: string(h) + ":1", ServiceAddress: string(h) + ":2",
 			Engine: "demo", SystemID: "7"},
 		Engine: pair.Engine{SystemID: "7", Promotable: true, Following: true},
-		Drill:  pair.DrillReport{Knows: true},
 	}
 	if primary {
 		r.Engine.Following = false

@@ -47,7 +47,7 @@ func checkLocalTables(r Record, w Watch, now Instant) *Refusal {
 
 func checkPrimaryData(r Record, w Watch, now Instant, keepsSlots bool) *Refusal {
 	primary := w.Host(&r, r.Primary, now).Current()
-	if primary.LocalData == nil { // An agent of an earlier release only warns, also of an empty or disposable table.
+	if primary.LocalData == nil { // An agent of 0.5.0 only warns, also of an empty or disposable table.
 		text := cmp.Or(primary.Engine.TablesLeft, either(keepsSlots, "", primary.Engine.SlotsLeft))
 		if text == "" {
 			return nil

@@ -53,7 +53,7 @@ func readResult(r Record, w *Watch, h HostID, now Instant) (done bool, failure s
 	case w.isLost(r, h, now):
 		return false, w.reportAgeText(r, h, now)
 	case s.Heard && !s.Report.supports(r.Procedure.Kind):
-		return false, fmt.Sprintf("the agent of %s was replaced by an earlier release", h)
+		return false, fmt.Sprintf("the agent of %s no longer supports this operation", h)
 	case result.Order.Kind == protocol.TaskNone || result.Order != orderTask(&r, w, h):
 		return false, ""
 	case result.Err != "":
@@ -89,7 +89,7 @@ func checkMaintenance(r Record, w *Watch, k ProcedureKind, hosts []HostID, now I
 			return refuse(ReasonHostSilent, "bring its agent back", "%s", w.reportAgeText(r, h, now))
 		case !w.lastKnown(r, h).Report.supports(k):
 			return refuse(ReasonBadSpec, fmt.Sprintf("witnessctl pair %v --help names the supported engines", k),
-				"%s cannot %v: engine %s does not support that, or the agent is of an earlier release", h, k, m.Engine)
+				"%s cannot %v: engine %s does not support that", h, k, m.Engine)
 		case r.IsReplica(h) && !w.lastKnown(r, h).Report.HearsPartner:
 			return refuse(ReasonHostSilent, "restore the link between the agents", "%s cannot reach the agent of %s", h,
 				r.Primary)

@@ -114,7 +114,7 @@ func outageCause(r Record, w Watch, e *ReportReceived, restarted bool) string {
 		return "its database was restarted"
 	case e.Report.Starting:
 		return "" // however long its first check takes, the database may be accepting writes
-	case stopped && w.outage.more && !agentMayBeStarting(r, w, e):
+	case stopped && w.outage.more:
 		return "it had stopped before it first reported to this leader"
 	case w.isKnownDown(r, e.Receipt):
 		return causeUnexplained
@@ -125,16 +125,6 @@ func outageCause(r Record, w Watch, e *ReportReceived, restarted bool) string {
 // isKnownDown reports whether the primary has not been reported as serving for a lease, and its agent has checked.
 func (w *Watch) isKnownDown(r Record, now Instant) bool {
 	return w.idle && now.Sub(w.idleSince) >= r.Policy.Lease && !w.lastKnown(r, r.Primary).Report.Starting
-}
-
-// agentMayBeStarting stands in for Report.Starting, which agents of earlier releases do not send. It is for a primary
-// that this leader has never seen serving. An agent that has had a response from an earlier leader is not new.
-func agentMayBeStarting(r Record, w Watch, e *ReportReceived) bool {
-	knewEarlierLeader := e.Report.TermHeard != 0 && e.Report.TermHeard != w.Term
-	hadTimeToCheck := w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Heartbeat
-	mirrorDisconnected := w.Fresh(r, r.Mirror, e.Receipt) && !w.lastKnown(r, r.Mirror).Report.Engine.Following
-	noDatabase := e.Report.Engine.Run == "" && (hadTimeToCheck || mirrorDisconnected)
-	return !knewEarlierLeader && !noDatabase
 }
 
 // closingNote returns the note to record once the primary serves again, or the zero Note.

@@ -98,8 +98,8 @@ func TestOutages(t *testing.T) {
 		{"agent and leader restart together", armedLeader, func(l *leader, reportFrom func(pair.HostID)) {
 			l.startTerm()
 			reportFrom("b")
-			l.sendReport("a", func(r *pair.Report) { r.Serving, r.TermHeard = false, 0 })
-			l.reportRun("1", false)
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.TermHeard, r.Starting = false, 0, true })
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Engine.Run, r.Starting = false, "1", true })
 			l.reportRun("1", true)
 		}, 0, ""},
 		{"fenced under an earlier leader", armedLeader, func(l *leader, reportFrom func(pair.HostID)) {

@@ -138,7 +138,7 @@ func PredictUninterrupted(r Record, w Watch, now Instant, l Lost) Prediction {
 // first prediction that fails this check, or else the prediction for the loss of the primary, which is FateMoves.
 // A strict pair's commits wait after any such loss by its owner's choice, so that counts only if they wait now.
 func PredictNextFault(r Record, w Watch, now Instant) Prediction {
-	if !w.lastKnown(r, r.Primary).Report.CommitsWait && outdatedMember(&r, &w) == "" {
+	if !w.lastKnown(r, r.Primary).Report.CommitsWait {
 		r.Policy.Strict = false
 	}
 	if p := PredictUninterrupted(r, w, now, Lost{Hosts: map[HostID]bool{r.Mirror: true}}); p.Fate != FateServes {

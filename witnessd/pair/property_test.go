@@ -134,10 +134,9 @@ func (c *oracle) buildReport(t *rapid.T) pair.Report {
 		Unmanaged: rapid.IntRange(0, 9).Draw(t, "unmanaged") == 0,
 		Engine:    pair.Engine{Promotable: rapid.Bool().Draw(t, "promotable"), Following: true, SystemID: "7"},
 		Member:    pair.Member{Host: h, Instance: "db", LinkAddress: "x", SystemID: "7"},
-		Drill:     pair.DrillReport{Knows: true},
 	}
 	if d := c.r.Drill; d != nil {
-		r.Drill = pair.DrillReport{Knows: true, Drill: d.ID, Writing: rapid.Bool().Draw(t, "writing"),
+		r.Drill = pair.DrillReport{Drill: d.ID, Writing: rapid.Bool().Draw(t, "writing"),
 			Counted: rapid.Bool().Draw(t, "counted")}
 	}
 	if h == c.r.Primary && rapid.IntRange(0, 4).Draw(t, "released") == 0 {

@@ -11,30 +11,14 @@ import (
 func ReadinessVerdict(r Record, w Watch, now Instant) Verdict {
 	q := checklist{verdict: FailoverVerdict(r.withoutBackgroundWork(), w, now)}
 	q.checksPass(r, w, now, "readiness checks pass", func(e Engine) string { return e.NotReady })
-	if h := outdatedMember(&r, &w); h != "" {
-		q.require(false, "agents support strict pairs", ReasonCheckFailed, func() string {
-			return fmt.Sprintf("%s: its agent is too old for a strict pair and may commit alone; upgrade it", h)
-		})
-	}
 	return q.verdict
-}
-
-// outdatedMember returns a member whose agent ignores that the pair is strict, or "".
-func outdatedMember(r *Record, w *Watch) HostID {
-	for i := range w.Seen {
-		if s := &w.Seen[i]; s.Heard && ignoresStrict(r, &s.Report) {
-			return s.Report.Host
-		}
-	}
-	return ""
 }
 
 // FailoverBlocker returns the first precondition of ReadinessVerdict that would fail even if the primary were
 // lost, or nil if the pair is ready. It is called for thousands of pairs, so it formats text only for those that
 // are blocked.
 func FailoverBlocker(r Record, w Watch, now Instant) *Precondition {
-	if mayFailOverOnLoss(r, w, now) && failedCheck(r, w, now, func(e Engine) string { return e.NotReady }) == "" &&
-		outdatedMember(&r, &w) == "" {
+	if mayFailOverOnLoss(r, w, now) && failedCheck(r, w, now, func(e Engine) string { return e.NotReady }) == "" {
 		return nil
 	}
 	return ReadinessVerdict(r, w, now).Blocked()

@@ -104,7 +104,7 @@ func planAdoption(r *Record, roll *rollCall) Adopt {
 	rep := roll.newest
 	involvesReplicas := rep.EpochHosts != nil || r.IsReplica(primary) || r.IsReplica(rep.EpochMirror)
 	if rep.Epoch == epoch && involvesReplicas {
-		a.Mirror = cmp.Or(rep.EpochMirror, r.Primary) // an agent of an earlier release names none
+		a.Mirror = cmp.Or(rep.EpochMirror, r.Primary) // an epoch file of an earlier release names none
 		a.Replicas = rep.EpochHosts.withoutHost(primary).withoutHost(a.Mirror)
 	}
 	return a

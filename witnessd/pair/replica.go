@@ -128,8 +128,6 @@ func (req AddReplicaRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal)
 	case rep == nil:
 		return nil, refuse(ReasonHostSilent, "set the host up and start its agent first",
 			"no agent on %s reports an instance named %s", c.Host, c.Instance)
-	case !rep.KnowsReplicas:
-		return nil, refuseOldAgent(c.Host)
 	case rep.Member.Engine != primary.Engine:
 		return nil, refuse(ReasonBadSpec, "name another host", "%s runs %s, but pair %s runs %s", c.Host,
 			rep.Member.Engine, r.Name, primary.Engine)
@@ -171,18 +169,15 @@ func (req AddReplicaRequest) joinedAfterBackup(r *Record, w *Watch) bool {
 	return namedByNewest || hasLaterCopy
 }
 
-// checkMembersSupport requires that both members could feed that many replicas. An older agent would drop their
-// slots and ignore rule R22. A mirror that has not reported was checked when the pair got its first replica, or became
-// strict.
+// checkMembersSupport requires that both members could feed that many replicas. A mirror that has not reported was
+// checked when the pair got its first replica, or became strict.
 func checkMembersSupport(r Record, w *Watch, replicas int) *Refusal {
 	for _, h := range [...]HostID{r.Primary, r.Mirror} {
 		switch s := w.lastKnown(r, h); {
 		case !s.Heard && (h == r.Primary || (r.Replicas == nil && !r.Policy.Strict)):
 			return refuse(ReasonHostSilent, "bring its agent back, or replace the mirror first",
-				"%s has not reported whether its agent supports replicas", h)
+				"%s has not reported how many replicas it can feed", h)
 		case !s.Heard:
-		case !s.Report.KnowsReplicas:
-			return refuseOldAgent(h)
 		case h == r.Mirror && s.Report.Engine.Run == "":
 			// A stopped database cannot state its limits, and this is when a spare is needed most.
 		case s.Report.Engine.MaxReplicas < replicas:
@@ -193,17 +188,9 @@ func checkMembersSupport(r Record, w *Watch, replicas int) *Refusal {
 	return nil
 }
 
-// ignoresStrict reports whether an agent was downgraded to a release that would release a strict pair's commits.
-func ignoresStrict(r *Record, rep *Report) bool { return r.keepsCommitsHeld() && !rep.KnowsReplicas }
-
 // keepsCommitsHeld reports whether the pair is strict and is not being removed (rule R26).
 func (r *Record) keepsCommitsHeld() bool {
 	return r.Policy.Strict && (r.Procedure == nil || r.Procedure.Kind != KindRemove)
-}
-
-func refuseOldAgent(h HostID) *Refusal {
-	return refuse(ReasonNoReplicaSupport, "upgrade it first",
-		"the agent on %s is too old for replicas and strict pairs", h)
 }
 
 // checkReplicaCommand makes the checks of an operator's command that concern replicas.

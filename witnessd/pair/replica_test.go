@@ -12,7 +12,7 @@ import (
 // withReplicaFields completes a healthy report for a pair with replicas. Host s is in the south, all others are in the
 // north.
 func withReplicaFields(r *pair.Report) {
-	r.KnowsReplicas, r.StopsIfFrozen, r.Sole, r.Followed, r.PrimaryPosition = true, true, true, r.Epoch, 100
+	r.StopsIfFrozen, r.Sole, r.Followed, r.PrimaryPosition = true, true, r.Epoch, 100
 	r.Engine.MaxReplicas, r.Engine.Position, r.Engine.Run = pair.MaximumReplicas, 100, "1"
 	r.Lag.Replayed = time.Second
 	r.CanReclone, r.CanUpgrade = true, true
@@ -218,16 +218,6 @@ func TestStrictPairGetsItsFirstReplicaWithoutAMirror(t *testing.T) {
 	l.startTerm()
 	l.sendReport("a", withReplicaFields)
 	l.mustSubmit(l.spareRequest("c"))
-}
-
-func TestStrictPairWithADowngradedAgent(t *testing.T) {
-	l := armedLeader(t)
-	l.sendAllReports()
-	l.mustSubmit(l.protectionRequest(pair.Protection{Strict: true}))
-	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, l.r.Revision })
-	if blocked := pair.FailoverBlocker(l.r, l.w, l.now); !l.r.Armed() || blocked == nil {
-		t.Errorf("right is %v; not ready because of %v", l.r.Right, blocked)
-	}
 }
 
 func TestPredictionWhileAStrictPairsMirrorReturns(t *testing.T) {

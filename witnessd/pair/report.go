@@ -113,7 +113,7 @@ type Report struct {
 	Interval time.Duration
 	Urgent   bool // clients depend on the witness, or soon may
 
-	// The sender's identity (rule R17). Incarnation is empty for an agent of an earlier release.
+	// The sender's identity (rule R17).
 	Incarnation        string  // identifies this boot of this machine
 	Address            string  // source address, for display
 	Established        bool    // a leader or the partner has accepted this incarnation before
@@ -157,15 +157,13 @@ type Report struct {
 	Drill        DrillReport
 	Health       hosthealth.Verdict
 
-	ShuttingDown       bool // the host is shutting down
-	AskSwitchover      bool // primary: because its host is shutting down
-	ReadsMirrorDrained bool // the agent releases commits for a drained mirror; those of earlier releases do not
-	MirrorOptional     bool // primary: commits are released because the mirror's host is drained or shutting down
+	ShuttingDown   bool // the host is shutting down
+	AskSwitchover  bool // primary: because its host is shutting down
+	MirrorOptional bool // primary: commits are released because the mirror's host is drained or shutting down
 
-	KnowsReplicas bool // the agent supports replicas and strict pairs; those of earlier releases do not
-	Sole          bool // primary: it relies on a sole right, and has not asked to arm
-	CommitsWait   bool // primary of a strict pair: no mirror acknowledges commits
-	Drained       bool // replica: its host is drained; the leader fills this in
+	Sole        bool // primary: it relies on a sole right, and has not asked to arm
+	CommitsWait bool // primary of a strict pair: no mirror acknowledges commits
+	Drained     bool // replica: its host is drained; the leader fills this in
 
 	// The epoch file of a pair with replicas. EpochHosts lists all hosts, in any role (rule R25). EpochMirror is also
 	// set without replicas, except by earlier releases.
@@ -194,7 +192,7 @@ type Report struct {
 	Examination      lineage.Examination
 
 	Checkpoint             protocol.TaskCheckpoint // primary: before its handover
-	LocalData              *LocalData              // nil: the engine has none, or the agent is of an earlier release
+	LocalData              *LocalData              // nil: the engine has none, or the agent is of 0.5.0
 	Task                   protocol.TaskResult
 	CanReclone, CanUpgrade bool // the agent and its engine support these procedures
 

@@ -30,11 +30,11 @@ func MirrorIsOptional(r Record, w Watch, now Instant) bool {
 	return p.Serves() && p.Current().MirrorOptional && r.Right == RightSole
 }
 
-// AwaitsCommitRelease reports whether the primary will release commits for a drained mirror and has not yet. An agent
-// of an earlier release never does, nor does that of a strict pair, so nothing is awaited from them.
+// AwaitsCommitRelease reports whether the primary will release commits for a drained mirror and has not yet. The
+// primary of a strict pair never does, so nothing is awaited from it.
 func AwaitsCommitRelease(r Record, w Watch, now Instant) bool {
 	p := w.Host(&r, r.Primary, now)
-	return p.Serves() && p.Current().ReadsMirrorDrained && !r.Policy.Strict && !MirrorIsOptional(r, w, now)
+	return p.Serves() && !r.Policy.Strict && !MirrorIsOptional(r, w, now)
 }
 
 // SettledForDrain reports whether a pair whose mirror is on a drained host is as a drain leaves it: the mirror

@@ -90,7 +90,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	trackChallenge(r, &w, &e.Report)
 	w.trackMarks(&r, &e.Report)
 	latest := LastReport{
-		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
+		Report: e.Report, At: e.Receipt, Heard: true, due: nextReportDue(&e.Report, e.Receipt),
 	}
 	latest.trackReplication(seen.replicatedAt)
 	latest.trackHeld(seen, &r.Policy)
@@ -169,7 +169,7 @@ func requestedCommand(r Record, w Watch, rep Report) (Body, bool) {
 		return nil, false
 	}
 	if rep.Request == RequestExpose {
-		return Expose{Host: rep.Host, Cause: orNone(rep.RequestCause)}, !leasesWithheld(r) && !ignoresStrict(&r, &rep)
+		return Expose{Host: rep.Host, Cause: orNone(rep.RequestCause)}, !leasesWithheld(r)
 	}
 	if r.IsOutdated(r.Mirror) != r.IsOutdated(r.Primary) {
 		return nil, false // the hosts have announced different versions

@@ -12,7 +12,6 @@ type LastReport struct {
 	Report Report
 	At     Instant // when the leader received the report
 	Heard  bool
-	Slower int // as in ReportReceived
 
 	// Both are zero unless the host has announced a long report interval.
 	due      Instant // when its next report is expected

@@ -53,7 +53,7 @@ func Plan(l *ledger.Ledger, req Request, all []leader.PairSnapshot) (campaign.Ca
 	if bad != nil {
 		return c, bad
 	}
-	if _, steps := l.EncodePlan(c); steps > maxSteps {
+	if _, steps := ledger.EncodePlan(c); steps > maxSteps {
 		bad = apierr.BadRequest("select fewer pairs", "the campaign has %d steps; the limit is %d", steps, maxSteps)
 	}
 	return c, bad

@@ -70,9 +70,6 @@ func (s auditor) Commit(ctx context.Context, answer any, entry []byte) error {
 // RecordIntent audits a membership or leadership change before it is made. Such a change is not a ledger entry, and
 // may cost this node the leadership that it needs to write the record.
 func (s auditor) RecordIntent(ctx context.Context) error {
-	if !s.node.Ledger.SupportsAudit() {
-		return nil
-	}
 	return s.node.Group.Record(ctx, ledger.EncodeAudit(s.toAudit(ctx, auditedCallOf(ctx), nil, ledger.OutcomeStarted)))
 }
 
@@ -101,8 +98,8 @@ func (s *Server) finishAudit(ctx context.Context, a *auditedCall, answer any, er
 	ctx = logqueue.Audit(ctx) // these lines are the only record if the Raft log gets none
 	s.node.Log.InfoContext(ctx, "change requested", "call", record.Asked.Call, "pair", record.PairName, "by", record.By,
 		"from", record.Asked.From, "outcome", outcome)
-	// A node of an older release would stop at the entry, and a former leader cannot write it.
-	if a.recorded || !s.node.Ledger.SupportsAudit() || (err == nil && s.endsLeadership(a.req)) {
+	// A former leader cannot write the entry.
+	if a.recorded || (err == nil && s.endsLeadership(a.req)) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limits.LeaderWaitTimeout)

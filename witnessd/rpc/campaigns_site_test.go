@@ -86,12 +86,6 @@ func TestSiteFailoverDryRunStatesTheLoss(t *testing.T) {
 	b := newBench(t)
 	admin := witnessv1.NewAdminServiceClient(b.conn)
 	request := &witnessv1.ExplainCampaignRequest{Order: parseOrder(failoverOrder)}
-	for l, level := b.term.ledger, uint32(1); !l.SupportsDrills(); level++ {
-		l.Apply(l.AppliedIndex()+1, 1, ledger.EncodeRaise(level))
-	}
-	if _, err := admin.ExplainCampaign(t.Context(), request); apierr.ReasonOf(err) != apierr.ReasonNodeBehind {
-		t.Errorf("with an older node: %v", err)
-	}
 	b.term.seedLostSite(t)
 	step := must(admin.ExplainCampaign(t.Context(), request)).GetCampaign().GetSteps()[0]
 	if loss := step.GetLoss(); step.GetHost() != "db3" || step.GetReason() != "" || loss.GetLog() != 300 ||
@@ -107,7 +101,7 @@ func TestSiteFailoverNeedsAnAdmin(t *testing.T) {
 		keeper := identitytest.Open(t, h.Files(who, time.Hour), identity.User)
 		admin := witnessv1.NewAdminServiceClient(h.dial(keeper.Dialer(identity.Only(identity.Node))))
 		for _, order := range []string{switchOrder, failoverOrder + `accept_loss: true site_off: "north"`} {
-			want := apierr.ReasonNodeBehind // the next check, which an empty ledger fails
+			want := apierr.ReasonBadRequest // the next check, which an empty ledger fails
 			if role == identity.Operator && order != switchOrder {
 				want = apierr.ReasonPermissionDenied
 			}

@@ -4,14 +4,12 @@ import (
 	"testing"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/planner"
 	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
 )
 
-// TestExplainCampaign: campaigns are refused until every node supports them, and a plan names the steps that
-// cannot begin.
+// TestExplainCampaign: a plan names the steps that cannot begin.
 func TestExplainCampaign(t *testing.T) {
 	b := newBench(t)
 	admin := witnessv1.NewAdminServiceClient(b.conn)
@@ -21,10 +19,6 @@ func TestExplainCampaign(t *testing.T) {
 		return a.GetCampaign(), apierr.ReasonOf(err)
 	}
 	drain, undrain := witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN
-	if _, why := explain(drain, "host=a"); why != apierr.ReasonNodeBehind {
-		t.Errorf("with an older node: %q", why)
-	}
-	b.term.ledger.Apply(b.term.ledger.AppliedIndex()+1, 1, ledger.EncodeRaise(ledger.Level))
 	if _, why := explain(drain, "host=misspelt"); why != apierr.ReasonBadRequest {
 		t.Errorf("a host that is not there: %q", why)
 	}

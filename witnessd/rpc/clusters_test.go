@@ -112,7 +112,7 @@ func (s quickSession) answerCluster(hb leader.Heartbeat) *leader.ClusterAnswer {
 	return a
 }
 
-func TestClusterLevelAndLimit(t *testing.T) {
+func TestClusterLimit(t *testing.T) {
 	b := newBench(t)
 	add := func(name, host string, want pair.Reason) {
 		t.Helper()
@@ -121,9 +121,6 @@ func TestClusterLevelAndLimit(t *testing.T) {
 			t.Errorf("add %s to %s: %v, want %q", host, name, err, want)
 		}
 	}
-	b.term.ledger.Apply(b.term.ledger.AppliedIndex()+1, 1, ledger.EncodeRaise(6))
-	add("new", "x", apierr.ReasonNodeBehind)
-	b.term.raiseLevel()
 	add("new", "x", "")
 	for i := range limits.MaxClusters - 2 {
 		name := fmt.Sprint("c", i)

@@ -32,45 +32,48 @@ func (s *Server) reportLevels() {
 	}
 }
 
-// NodesBelowLevel returns the other Raft members that do not support a log format level, or are unreachable.
-func (s *Server) NodesBelowLevel(ctx context.Context, level uint32) []string {
+// NodesBelowLevel returns the other Raft members that do not support a log format level, and those that did not
+// respond.
+func (s *Server) NodesBelowLevel(ctx context.Context, level uint32) (outdated, unreachable []string) {
 	ctx, cancel := context.WithTimeout(ctx, limits.LeaderWaitTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	var unsupported []string
 	var wg sync.WaitGroup
 	for _, m := range s.node.Group.Status().Members {
 		if m.ID == s.node.NodeID {
 			continue
 		}
 		wg.Go(func() {
-			if conn, err := s.node.Peers.WaitReady(ctx, m.ID); err == nil && queryLevel(ctx, conn, level) == nil {
-				return
+			conn, err := s.node.Peers.WaitReady(ctx, m.ID)
+			if err == nil {
+				err = queryLevel(ctx, conn, level)
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			unsupported = append(unsupported, m.ID)
+			switch {
+			case status.Code(err) == codes.NotFound:
+				outdated = append(outdated, m.ID)
+			case err != nil:
+				unreachable = append(unreachable, m.ID)
+			}
 		})
 	}
 	wg.Wait()
-	slices.Sort(unsupported)
-	return unsupported
+	slices.Sort(outdated)
+	slices.Sort(unreachable)
+	return outdated, unreachable
 }
 
 // CheckFormatLevel refuses a new node that cannot read the Raft log. Raft stores entries before it applies them, so
 // that node would get a vote and then exit.
 func (s *Server) CheckFormatLevel(ctx context.Context, n ledger.Node) error {
-	level := s.node.Ledger.Level()
-	if level == 0 {
-		return nil // every release reads it
-	}
 	ctx, cancel := context.WithTimeout(ctx, levelQueryTimeout)
 	defer cancel()
 	pool := s.node.NewPeerPool() // the shared pool keeps connections to members only
 	defer pool.Close()
 	conn, err := pool.Get(n.APIAddress)
 	if err == nil {
-		err = queryLevel(ctx, conn, level, grpc.WaitForReady(true))
+		err = queryLevel(ctx, conn, s.node.Ledger.Level(), grpc.WaitForReady(true))
 	}
 	switch status.Code(err) {
 	case codes.OK:
@@ -78,7 +81,7 @@ func (s *Server) CheckFormatLevel(ctx context.Context, n ledger.Node) error {
 	case codes.NotFound:
 		return &pair.Refusal{Reason: apierr.ReasonGroupChange,
 			Detail: "node " + n.ID + " runs an older release, which cannot read this witness's Raft log",
-			Do:     "upgrade witnessd on " + n.ID + ", restart it, then retry"}
+			Do:     "upgrade witnessd on " + n.ID + " (from a release before 0.5.0, through 0.5.0), restart it, then retry"}
 	default:
 		s.node.Log.InfoContext(ctx, "new node is unreachable", "node", n.ID, "address", n.APIAddress, "error", err)
 		return &pair.Refusal{Reason: apierr.ReasonNodeUnreachable,

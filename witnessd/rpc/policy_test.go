@@ -90,10 +90,11 @@ func TestPolicyOvertaken(t *testing.T) {
 	}
 }
 
-// TestReplicasNeedEveryNode: an older node would stop at these changes.
-func TestReplicasNeedEveryNode(t *testing.T) {
+func TestReplicaAndHealthChangesAreAccepted(t *testing.T) {
 	b := newBench(t)
-	policy := &witnessv1.Policy{SpareAfter: durationpb.New(time.Minute)}
+	policy := &witnessv1.Policy{
+		SpareAfter: durationpb.New(time.Minute), LeaveSick: new(true), MirrorLagTimeout: durationpb.New(time.Minute),
+	}
 	members := []*witnessv1.Member{{Host: "c", Instance: "copies"}, {Host: "d", Instance: "db"}}
 	for method, request := range map[string]proto.Message{
 		"SetReplica":    &witnessv1.SetReplicaRequest{Pair: "copies", Replica: &witnessv1.Replica{Member: members[0], Spare: true}},
@@ -102,28 +103,8 @@ func TestReplicasNeedEveryNode(t *testing.T) {
 		"CreatePair":    &witnessv1.CreatePairRequest{Name: "crm", Members: members, Primary: "c", Policy: policy},
 	} {
 		b.reset(t)
-		if err := b.call("/witness.v1.AdminService/"+method, request); apierr.ReasonOf(err) != apierr.ReasonNodeBehind {
-			t.Errorf("%s before the upgrade: %v", method, err)
-		}
-		b.term.raiseLevel()
 		if err := b.call("/witness.v1.AdminService/"+method, request); err != nil {
-			t.Errorf("%s after the upgrade: %v", method, err)
-		}
-	}
-}
-
-func TestHealthPolicyNeedsEveryNode(t *testing.T) {
-	b := newBench(t)
-	for _, policy := range []*witnessv1.Policy{{LeaveSick: new(true)}, {MirrorLagTimeout: durationpb.New(time.Minute)}} {
-		const method = "/witness.v1.AdminService/SetPolicy"
-		request := &witnessv1.SetPolicyRequest{Pair: "sales", Policy: policy}
-		b.reset(t)
-		if err := b.call(method, request); apierr.ReasonOf(err) != apierr.ReasonNodeBehind {
-			t.Errorf("%v before the upgrade: %v", policy, err)
-		}
-		b.term.raiseLevel()
-		if err := b.call(method, request); err != nil {
-			t.Errorf("%v after the upgrade: %v", policy, err)
+			t.Errorf("%s: %v", method, err)
 		}
 	}
 }

@@ -56,24 +56,6 @@ func TestDelivered(t *testing.T) {
 	})
 }
 
-// TestBeginsWhenEveryNodeReads: no webhook entry may be in the log until every node supports it.
-func TestBeginsWhenEveryNodeReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		g.ledgers["n1"] = ledger.New()
-		g.makeLeader("n1", newHook("fast"))
-		synctest.Sleep(time.Minute)
-		if g.cursorWrites() > 0 {
-			t.Fatal("a cursor was saved before every node supports cursors")
-		}
-		g.appendEntry(ledger.EncodeRaise(1))
-		synctest.Sleep(2 * time.Second)
-		if _, begun := g.anyLedger().Delivered("fast"); !begun {
-			t.Error("not begun")
-		}
-	})
-}
-
 // TestCursorsAreCoalesced: a busy history costs one entry a second, and filtered-out events almost none.
 func TestCursorsAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -62,9 +62,6 @@ func (w *worker) run(ctx context.Context) {
 // first so that the next leader cannot start later.
 func (w *worker) loadCursor(ctx context.Context) (uint64, bool) {
 	for canceled := ctx.Err(); canceled == nil; canceled = clock.Sleep(ctx, startRetryInterval) {
-		if w.ledger.Level() < 1 {
-			continue // not every node can read cursor entries yet
-		}
 		if at, begun := w.ledger.Delivered(w.hook.Name); begun {
 			return at, true
 		}

@@ -20,7 +20,7 @@ const MaxDescription = 512 << 10
 
 // Description is the configuration that a partner's engine has reported.
 type Description struct {
-	Text  []byte // nil if there is none, as with an older agent
+	Text  []byte // nil if there is none
 	stamp []byte // hash of Text, used like an ETag
 }
 

@@ -2,7 +2,6 @@ package partner
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -25,9 +24,6 @@ func (p *Partners) Password(ctx context.Context, host, pair string) (string, err
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx,
 		&witnessv1.PasswordRequest{Pair: transport.ToUTF8(pair)})
-	if status.Code(err) == codes.Unimplemented {
-		err = errors.New("it runs an older release that does not share the password; upgrade it")
-	}
 	if err != nil {
 		return "", fmt.Errorf("ask the agent of %s for the replication password: %w", host, err)
 	}

@@ -373,7 +373,7 @@ func (s *state) sendHeartbeat(x side) {
 	}
 	r := direct.Report(direct.Sender{Host: x.String(), Start: strconv.Itoa(h.start), Sequence: h.sequence,
 		Incarnation: h.incarnation(), TermHeard: h.state.TermHeard, Member: s.placedMember(x)}, content)
-	r.KnowsReplicas, r.StopsIfFrozen = true, true
+	r.StopsIfFrozen = true
 	r.Member.SystemID = content.Engine.SystemID
 	s.enqueueItem(&item{kind: report, host: x, start: h.start, sent: s.hostNow(), asks: r.AskLease, report: &r})
 }

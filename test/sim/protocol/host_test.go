@@ -368,7 +368,6 @@ func (h *host) convertReport(r lease.Report) pair.Report {
 	}
 	if h.w.fleet != nil {
 		report.Drill, report.Member.Place = h.part.report, pair.Place("site="+cmp.Or(h.site, h.name))
-		report.Drill.Knows = true
 	}
 	if h.w.sites {
 		h.addReplicaFields(&report)

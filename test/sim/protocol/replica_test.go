@@ -225,15 +225,3 @@ func TestOldBreakGlassBlocksNoFailover(t *testing.T) {
 		})
 	}
 }
-
-func TestReplicaNeedsCurrentAgents(t *testing.T) {
-	w := sitesWorld(t)
-	for _, name := range north {
-		h := w.hosts[name]
-		h.editReport = func(r *pair.Report) { r.KnowsReplicas = false }
-		w.run(time.Second)
-		w.mustRefuse(t, w.replicaRequest("c", true, 0), pair.ReasonNoReplicaSupport)
-		h.editReport = nil
-	}
-	w.mustSubmit(t, w.replicaRequest("c", true, 0))
-}

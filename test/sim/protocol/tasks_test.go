@@ -35,14 +35,14 @@ func (h *host) runDrillTask(r pair.Record) {
 	switch r.DrillTaskOf(pair.HostID(h.name)) {
 	case pair.TaskWrite:
 		if !known {
-			p.report = pair.DrillReport{Knows: true, Drill: id, Writing: true}
+			p.report = pair.DrillReport{Drill: id, Writing: true}
 		}
 	case pair.TaskGoOn:
 		if !known {
-			p.report = pair.DrillReport{Knows: true, Drill: id, Trouble: "the agent was restarted"}
+			p.report = pair.DrillReport{Drill: id, Trouble: "the agent was restarted"}
 		}
 	case pair.TaskCount:
-		p.report = pair.DrillReport{Knows: true, Drill: id, Counted: true, Trouble: p.report.Trouble, Rows: 1, Away: 1, Home: 1}
+		p.report = pair.DrillReport{Drill: id, Counted: true, Trouble: p.report.Trouble, Rows: 1, Away: 1, Home: 1}
 	case pair.TaskFall:
 		if p.fallen != id {
 			p.fallen, p.silent = id, h.e.now+h.toWorldTime(r.Silence())

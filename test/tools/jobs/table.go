@@ -68,7 +68,7 @@ var nightlyJobs = []job{
 	{"exploration", 80 * minute, sideBySide,
 		"build_release 7b530385; " + explore + `-seed $SEED -for 1h -release "$OUT-release"`},
 	{"properties", 10 * minute, once, "RAPID_SEED=$SEED RAPID_CHECKS=3000 " +
-		"gotest ./agent/lease ./agent/link ./internal/pulse ./witnessd/ledger ./witnessd/pair"},
+		"gotest ./agent/lease ./agent/link ./witnessd/ledger ./witnessd/pair"},
 	{"planted-bugs", 30 * minute, once, long + "./test/e2e/explore"},
 	{"matrix", 75 * minute, sideBySide, explore + "-run pairs,states"},
 	{"matrix-sites", 30 * minute, sideBySide, explore + "-run sites"},

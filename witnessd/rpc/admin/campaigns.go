@@ -19,7 +19,6 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/planner"
-	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
 	"github.com/witnessd/witnessd/witnessd/rpc/backend"
 	"github.com/witnessd/witnessd/witnessd/rpc/convert"
 	"github.com/witnessd/witnessd/witnessd/rpc/limits"
@@ -70,14 +69,13 @@ func (s *Service) StartCampaign(
 	}
 	if later != nil {
 		c.At = later.GetAt().AsTime().UnixMilli()
-		supported := apierr.RequireSupport(s.Ledger.SupportsMaintenance(), "scheduled operations")
-		if bad := cmp.Or(supported, s.checkClock(ctx), c.CheckSchedule(s.Wall())); bad != nil {
+		if bad := cmp.Or(s.checkClock(ctx), c.CheckSchedule(s.Wall())); bad != nil {
 			return nil, s.Refuse(bad, "")
 		}
 	}
 	c.ID = strings.ReplaceAll(c.Kind.String(), " ", "-") + "-" + strings.ToLower(rand.Text()[:8])
 	c.By, c.Reason, c.Started = req.GetBy(), req.GetReason(), s.Wall()
-	entry, _ := s.Ledger.EncodePlan(c)
+	entry, _ := ledger.EncodePlan(c)
 	if err := s.audit.Commit(ctx, nil, entry); err != nil {
 		return nil, s.ToStatus(err, "")
 	}
@@ -107,9 +105,6 @@ func (s *Service) StopCampaign(
 ) (*witnessv1.StopCampaignResponse, error) {
 	if err := s.checkByAndReason(req.GetBy(), ""); err != nil {
 		return nil, err
-	}
-	if bad := apierr.RequireSupport(s.Ledger.SupportsDrills(), "campaigns"); bad != nil {
-		return nil, s.Refuse(bad, "")
 	}
 	if s.accessOf(ctx) != nil {
 		if _, err := s.readCampaign(ctx, req.GetCampaign()); err != nil {
@@ -262,14 +257,7 @@ func (s *Service) planCampaign(
 	if !access.CoversKind(kind) {
 		return campaign.Campaign{}, nil, s.denyAccess(ctx, "whole hosts")
 	}
-	if bad := apierr.RequireSupport(s.Ledger.SupportsDrills(), "campaigns"); bad != nil {
-		return campaign.Campaign{}, nil, s.Refuse(bad, "")
-	}
-	if bad := cmp.Or(
-		apierr.RequireSupport(!kind.MovesSite() || s.Ledger.SupportsReplicas(), "replicas"),
-		apierr.RequireSupport(kind != campaign.Switchover || s.Ledger.SupportsMaintenance(), "scheduled operations"),
-		s.checkDiscardSupport(m),
-	); bad != nil {
+	if bad := s.checkDiscardSupport(m); bad != nil {
 		return campaign.Campaign{}, nil, s.Refuse(bad, "")
 	}
 	all, err := s.readPairs(ctx, "")

@@ -96,8 +96,7 @@ func (s *Service) clusterMessages(all []leader.ClusterSnapshot) (list []*witness
 
 // changeCluster passes a request to the arbiter and waits for the result.
 func (s *Service) changeCluster(ctx context.Context, q leader.ClusterRequest) (*witnessv1.Cluster, error) {
-	supported := apierr.RequireSupport(s.Ledger.SupportsClusters(), "corosync clusters")
-	if bad := cmp.Or(limits.CheckName("cluster name", q.Cluster), supported); bad != nil {
+	if bad := limits.CheckName("cluster name", q.Cluster); bad != nil {
 		return nil, s.Refuse(bad, q.Cluster)
 	}
 	if err := s.checkByAndReason(q.By, q.Reason); err != nil {

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/admission"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
@@ -50,12 +49,8 @@ func (s *Service) ExplainDrill(
 func (s *Service) drillVerdict(ctx context.Context, live leader.PairSnapshot) pair.Verdict {
 	v := s.observeFleet(ctx)
 	v.NodeProblem = s.CheckNodes(ctx)
-	supported := admission.Decision{{
-		Name: "every node supports drills", Passed: "all do",
-		Refusal: apierr.RequireSupport(s.Ledger.SupportsDrills(), "drills"),
-	}}
 	own := pair.DrillVerdict(live.Record, live.Watch, live.Now)
-	return previewAdmission(v, live, pair.DrillRequest{}).AddTo(supported.AddTo(own))
+	return previewAdmission(v, live, pair.DrillRequest{}).AddTo(own)
 }
 
 // CheckNodes returns a refusal if a node is unreachable or has a serious problem, or if this node's clock is in doubt.

@@ -36,14 +36,10 @@ const (
 
 // requireCA returns the CA if this node may sign certificates and judge tokens now.
 func (s *Service) requireCA(ctx context.Context) (Authority, error) {
-	switch {
-	case s.ca == nil || s.Identity == nil:
+	if s.ca == nil || s.Identity == nil {
 		return nil, s.Refuse(&pair.Refusal{Reason: apierr.ReasonNoCA,
 			Detail: "node " + s.NodeID + " is the leader and has no CA key",
 			Do:     "set \"authority\" in every node's configuration, or issue certificates with witnessctl certs host"}, "")
-	case !s.Ledger.SupportsAudit():
-		return nil, s.Refuse(apierr.NodeBehind("not every node is up and runs a release that supports tokens",
-			"start or upgrade all nodes; see witnessctl status"), "")
 	}
 	if bad := s.checkClock(ctx); bad != nil {
 		return nil, s.Refuse(bad, "")
@@ -111,9 +107,6 @@ func (s *Service) RevokeToken(
 ) (*witnessv1.RevokeTokenResponse, error) {
 	if bad := limits.CheckLength("id", req.GetId(), limits.NameBytes); bad != nil {
 		return nil, s.Refuse(bad, "")
-	}
-	if !s.Ledger.SupportsAudit() {
-		return nil, s.Refuse(&pair.Refusal{Reason: ledger.ReasonTokenUnknown, Detail: "there are no tokens"}, "")
 	}
 	if err := s.audit.Commit(ctx, nil, ledger.EncodeRevokeToken(req.GetId())); err != nil {
 		return nil, s.ToStatus(err, "")

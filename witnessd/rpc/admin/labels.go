@@ -49,10 +49,6 @@ func (s *Service) SetLabels(
 	if bad := checkLabels(req.GetLabels()); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
-	if !s.Ledger.SupportsAudit() {
-		return nil, s.Refuse(apierr.NodeBehind("not every node runs a release that supports labels",
-			"upgrade all nodes; see witnessctl status"), req.GetPair())
-	}
 	if err := s.audit.Commit(ctx, nil, ledger.EncodeSetLabels(live.Record.ID, req.GetLabels())); err != nil {
 		return nil, s.ToStatus(err, req.GetPair())
 	}

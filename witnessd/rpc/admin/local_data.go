@@ -9,3 +9,8 @@ import (
 func (s *Service) checkDiscardSupport(req interface{ GetAcceptDiscard() bool }) *pair.Refusal {
 	return apierr.RequireSupport(!req.GetAcceptDiscard() || s.Ledger.SupportsDiscard(), "--accept-discard")
 }
+
+// checkPolicySupport refuses disposable tables until every node can read them.
+func (s *Service) checkPolicySupport(p pair.Policy) *pair.Refusal {
+	return apierr.RequireSupport(p.DisposableTables == "" || s.Ledger.SupportsDiscard(), "disposable tables")
+}

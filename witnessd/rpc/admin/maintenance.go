@@ -5,14 +5,10 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
-	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
 )
 
 // Reclone replaces the data of the mirror or a replica.
 func (s *Service) Reclone(ctx context.Context, req *witnessv1.RecloneRequest) (*witnessv1.RecloneResponse, error) {
-	if bad := apierr.RequireSupport(s.Ledger.SupportsMaintenance(), "pair reclone"); bad != nil {
-		return nil, s.Refuse(bad, req.GetPair())
-	}
 	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.RecloneRequest{
 		Host: pair.HostID(req.GetHost()), By: req.GetBy(), Reason: req.GetReason(),
 	})
@@ -24,9 +20,6 @@ func (s *Service) Reclone(ctx context.Context, req *witnessv1.RecloneRequest) (*
 
 // Upgrade starts a major upgrade.
 func (s *Service) Upgrade(ctx context.Context, req *witnessv1.UpgradeRequest) (*witnessv1.UpgradeResponse, error) {
-	if bad := apierr.RequireSupport(s.Ledger.SupportsMaintenance(), "pair upgrade"); bad != nil {
-		return nil, s.Refuse(bad, req.GetPair())
-	}
 	if bad := s.checkDiscardSupport(req); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}

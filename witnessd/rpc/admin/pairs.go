@@ -422,24 +422,3 @@ func (s *Service) stalePairMessage(r pair.Record) *witnessv1.Pair {
 	m.Labels, m.Drained = s.Ledger.Labels(r.ID), s.hostDrains(r)
 	return m
 }
-
-// checkPolicySupport refuses the settings of later format levels until every node can read them.
-func (s *Service) checkPolicySupport(p pair.Policy) *pair.Refusal {
-	switch {
-	case p.DisposableTables != "":
-		return apierr.RequireSupport(s.Ledger.SupportsDiscard(), "disposable tables")
-	case p.Health != (pair.HealthPolicy{}):
-		return apierr.RequireSupport(s.Ledger.SupportsHealthPolicy(), "settings for sick and lagging hosts")
-	case p.Sites != (pair.Sites{}):
-		return apierr.RequireSupport(s.Ledger.SupportsMarks(), "declared sites")
-	case p.Preference != (pair.Preference{}):
-		return apierr.RequireSupport(s.Ledger.SupportsMaintenance(), "preferred primaries")
-	case p.Protection != (pair.Protection{}):
-		return s.checkReplicaSupport()
-	case p.Drills != (pair.Window{}) && !s.Ledger.SupportsDrills():
-		return apierr.RequireSupport(false, "drills")
-	case p.Targets == pair.DefaultTargets():
-		return nil
-	}
-	return apierr.RequireSupport(s.Ledger.SupportsSharedConfig(), "RTO and RPO targets")
-}

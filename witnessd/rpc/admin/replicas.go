@@ -12,16 +12,12 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc/limits"
 )
 
-func (s *Service) checkReplicaSupport() *pair.Refusal {
-	return apierr.RequireSupport(s.Ledger.SupportsReplicas(), "replicas, strict pairs and site failover")
-}
-
 // SetReplica adds a replica, or changes the options of an existing one.
 func (s *Service) SetReplica(
 	ctx context.Context, req *witnessv1.SetReplicaRequest,
 ) (*witnessv1.SetReplicaResponse, error) {
 	replica := convert.ToReplicaSpec(req.GetReplica())
-	if bad := cmp.Or(checkMemberSpec(replica.Member), s.checkReplicaSupport()); bad != nil {
+	if bad := checkMemberSpec(replica.Member); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
 	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.AddReplicaRequest{Replica: replica, By: req.GetBy()})
@@ -35,7 +31,7 @@ func (s *Service) SetReplica(
 func (s *Service) RemoveReplica(
 	ctx context.Context, req *witnessv1.RemoveReplicaRequest,
 ) (*witnessv1.RemoveReplicaResponse, error) {
-	if bad := cmp.Or(limits.CheckName("host name", req.GetHost()), s.checkReplicaSupport()); bad != nil {
+	if bad := limits.CheckName("host name", req.GetHost()); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
 	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.CommandRequest{

@@ -5,16 +5,12 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
-	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
 )
 
 // Configure changes the settings and pg_hba.conf rules that both hosts share.
 func (s *Service) Configure(
 	ctx context.Context, req *witnessv1.ConfigureRequest,
 ) (*witnessv1.ConfigureResponse, error) {
-	if bad := s.requireSharedConfig(); bad != nil {
-		return nil, s.Refuse(bad, req.GetPair())
-	}
 	m, err := s.updateRecord(ctx, req, func(r pair.Record) (pair.Body, *pair.Refusal) {
 		body, bad := buildShare(r, req)
 		body.By = req.GetBy()
@@ -24,10 +20,6 @@ func (s *Service) Configure(
 		return nil, err
 	}
 	return &witnessv1.ConfigureResponse{Pair: m}, nil
-}
-
-func (s *Service) requireSharedConfig() *pair.Refusal {
-	return apierr.RequireSupport(s.Ledger.SupportsSharedConfig(), "shared settings and pg_hba.conf rules")
 }
 
 // sharedChange is a request for Configure or for its dry run.
@@ -48,9 +40,6 @@ func buildShare(r pair.Record, req sharedChange) (pair.Share, *pair.Refusal) {
 
 // Restart restarts both databases of a pair, or one of its replicas.
 func (s *Service) Restart(ctx context.Context, req *witnessv1.RestartRequest) (*witnessv1.RestartResponse, error) {
-	if bad := apierr.RequireSupport(s.Ledger.SupportsSharedConfig(), "pair restart"); bad != nil {
-		return nil, s.Refuse(bad, req.GetPair())
-	}
 	if bad := s.checkDiscardSupport(req); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}

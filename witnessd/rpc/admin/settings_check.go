@@ -10,7 +10,6 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
-	"github.com/witnessd/witnessd/witnessd/rpc/convert"
 )
 
 const (
@@ -68,9 +67,6 @@ func (s *Service) ExplainConfigure(
 func (s *Service) previewShare(
 	live leader.PairSnapshot, req *witnessv1.ExplainConfigureRequest,
 ) (pair.Share, *pair.Refusal) {
-	if bad := s.requireSharedConfig(); bad != nil {
-		return pair.Share{}, bad
-	}
 	if expected := pair.Revision(req.GetExpectedRevision()); expected != 0 && expected != live.Record.Revision {
 		return pair.Share{}, pair.StaleRevision(live.Record, expected)
 	}
@@ -81,7 +77,7 @@ func (s *Service) previewShare(
 	return body, pair.CheckRequest(live.Record, live.Watch, pair.CommandRequest{Body: body}, live.Now)
 }
 
-// askHosts waits only for hosts that can respond, so that a fleet of older agents costs no timeouts.
+// askHosts waits only for hosts that are reporting, so that the others cost no timeouts.
 func (s *Service) askHosts(
 	ctx context.Context, live leader.PairSnapshot, hosts []pair.HostID, body pair.Share,
 ) (map[pair.HostID]protocol.SettingsResult, error) {
@@ -92,7 +88,7 @@ func (s *Service) askHosts(
 	}
 	var able []pair.HostID
 	for _, host := range hosts {
-		if live.Watch.Fresh(live.Record, host, live.Now) && checksSettings(live, host) {
+		if live.Watch.Fresh(live.Record, host, live.Now) {
 			able = append(able, host)
 		}
 	}
@@ -107,18 +103,9 @@ func (s *Service) askHosts(
 	return term.CheckSettings(ctx, live.Record.ID, able, order, timeout)
 }
 
-func checksSettings(live leader.PairSnapshot, host pair.HostID) bool {
-	report, _, _ := live.Watch.SeenOf(live.Record, host, live.Now)
-	return convert.DisplayReport(live.Record.ID, report).GetChecksSettings()
-}
-
 func explainMissingResult(live leader.PairSnapshot, host pair.HostID) string {
-	switch {
-	case !live.Watch.Fresh(live.Record, host, live.Now):
+	if !live.Watch.Fresh(live.Record, host, live.Now) {
 		return "its agent is not reporting"
-	case !checksSettings(live, host):
-		return "its agent is too old for a dry run"
-	default:
-		return "its agent did not respond in time"
 	}
+	return "its agent did not respond in time"
 }

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/witnessd/witnessd/internal/pulse"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc/apierr"
@@ -22,8 +21,8 @@ type receiver struct {
 	session *session
 
 	route    route
-	upstream leaderSession        // nil until the first heartbeat on this route
-	lastFull *witnessv1.Heartbeat // the base of short heartbeats
+	upstream leaderSession           // nil until the first heartbeat on this route
+	previous []*witnessv1.PairReport // of the last heartbeat
 }
 
 // run receives heartbeats until the session ends.
@@ -47,9 +46,8 @@ func (r *receiver) routeHeartbeat(m *witnessv1.Heartbeat) error {
 	if m == nil {
 		return apierr.BadRequest("", "a session accepts only heartbeats after the hello")
 	}
-	if bad := r.expandShort(m); bad != nil {
-		return bad
-	}
+	keepCommitWaits(m.GetPairs(), r.previous)
+	r.previous = m.GetPairs()
 	if err := r.enforceQuotas(m); err != nil {
 		return err
 	}
@@ -81,25 +79,6 @@ func keepCommitWaits(reports, previous []*witnessv1.PairReport) {
 			e.CommitWait = previous[i].GetEngine().GetCommitWait()
 		}
 	}
-}
-
-// expandShort restores a short heartbeat, in which an agent of an earlier release sends only what has changed.
-func (r *receiver) expandShort(m *witnessv1.Heartbeat) *pair.Refusal {
-	pulses := m.GetSame()
-	reports := r.lastFull.GetPairs()
-	if len(pulses) == 0 {
-		keepCommitWaits(m.GetPairs(), reports)
-		r.lastFull = m
-		return nil
-	}
-	if len(pulses) != len(reports) || len(m.GetPairs()) > 0 {
-		return apierr.BadRequest("", "a heartbeat repeats %d reports, there were %d", len(pulses), len(reports))
-	}
-	for i, p := range pulses {
-		m.Pairs = append(m.Pairs, pulse.Merge(reports[i], p))
-	}
-	m.Same = nil
-	return nil
 }
 
 func (r *receiver) leaveRoute() {

@@ -61,11 +61,7 @@ func (a *Service) Session(stream agentStream) error {
 // newWelcome builds the message that names this node, the leader and all nodes.
 func (a *Service) newWelcome(s *session) *witnessv1.SessionResponse {
 	s.leader, s.nodes = a.Group.Leader(), a.AdvertisedNodes(a.Group.Status())
-	latest := a.latestAnswer.Load()
-	m := &witnessv1.Welcome{
-		Node: a.NodeID, Leader: s.leader, ReadsSame: true,
-		ReportInterval: latest.GetReportInterval(), Slower: latest.GetSlower(),
-	}
+	m := &witnessv1.Welcome{Node: a.NodeID, Leader: s.leader, ReportInterval: a.latestAnswer.Load().GetReportInterval()}
 	if a.Ledger.AppliedIndex() > 0 {
 		m.Generation = new(a.Ledger.Generation())
 	}

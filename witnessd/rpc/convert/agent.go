@@ -3,6 +3,7 @@ package convert
 import (
 	"cmp"
 	"math"
+	"regexp"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -26,7 +27,13 @@ func FromAgent(a leader.Agent) *witnessv1.Hello {
 	}
 }
 
-// ToAgent converts and validates a hello, which must identify the agent uniquely.
+// outdatedVersion matches what the releases before 0.5.0 send as their version: their number, or, up to 0.3.0,
+// "unreleased" if they were built without a git tag. It lists them instead of comparing numbers, so that a development
+// build or a version in an unknown form is never refused.
+var outdatedVersion = regexp.MustCompile(`^(unreleased|v0\.[1-4]\.0)( \(|$)`)
+
+// ToAgent converts and validates a hello, which must identify the agent uniquely. It refuses an agent before 0.5.0,
+// which lacks safeguards that the witness relies on without asking.
 func ToAgent(m *witnessv1.Hello) (leader.Agent, *pair.Refusal) {
 	a := leader.Agent{
 		Host: pair.HostID(m.GetHost()), ID: m.GetAgentId(), Start: m.GetStart(),
@@ -35,6 +42,10 @@ func ToAgent(m *witnessv1.Hello) (leader.Agent, *pair.Refusal) {
 	}
 	if bad := limits.CheckName("host name", m.GetHost()); bad != nil {
 		return a, bad
+	}
+	if outdatedVersion.MatchString(a.Version) {
+		return a, apierr.BadRequest("upgrade witness-agent on that host to 0.5.0 first, then to this release",
+			"the agent of host %s runs a release before 0.5.0", a.Host)
 	}
 	if a.ID == "" || a.Start == "" {
 		return a, apierr.BadRequest("", "the hello of host %s has no agent id or no start id", a.Host)
@@ -199,7 +210,6 @@ func toPairReport(m *witnessv1.PairReport) pair.Report {
 		OtherRight:                m.GetOtherRight(),
 		ShuttingDown:              m.GetShuttingDown(),
 		AskSwitchover:             m.GetAskSwitchover(),
-		ReadsMirrorDrained:        m.GetReadsMirrorDrained(),
 		MirrorOptional:            m.GetMirrorOptional(),
 		FenceLevel:                m.GetFenceLevel(),
 		Complaint:                 m.GetComplaint(),
@@ -217,7 +227,6 @@ func toPairReport(m *witnessv1.PairReport) pair.Report {
 		HungFor:                   max(0, m.GetHungFor().AsDuration()),
 		Challenge:                 pair.Instant(m.GetChallenge()),
 		Urgent:                    m.GetUrgent(),
-		KnowsReplicas:             m.GetKnowsReplicas(),
 		Sole:                      m.GetSole(),
 		CommitsWait:               m.GetCommitsWait(),
 		EpochMirror:               pair.HostID(m.GetEpochMirror()),
@@ -311,8 +320,7 @@ func displayTrimmer() limits.Trimmer {
 
 // FromAnswer converts the arbiter's answer for the agent on host.
 func FromAnswer(host pair.HostID, a leader.Answer) *witnessv1.Answer {
-	m := &witnessv1.Answer{Sequence: a.Sequence, Term: uint64(a.Term), Slower: uint32(a.Slower), Rest: a.Rest}
-	m.HighestSequence = a.HighestSequence
+	m := &witnessv1.Answer{Sequence: a.Sequence, Term: uint64(a.Term), HighestSequence: a.HighestSequence}
 	if a.ReportInterval > 0 {
 		m.ReportInterval = durationpb.New(a.ReportInterval)
 	}
@@ -353,7 +361,7 @@ func fromPairAnswer(host pair.HostID, p leader.PairAnswer) *witnessv1.PairAnswer
 	m.Mode = witnessv1.Mode(r.Mode)
 	m.Policy = fromPolicy(r.Policy)
 	m.LongestLease = durationpb.New(r.LongestLease)
-	// An older agent would discard the whole answer over a kind of procedure that it does not know.
+	// An agent discards the whole answer over a kind of procedure that it does not know. Later kinds send tasks.
 	if q := r.Procedure; q != nil && q.Kind <= pair.KindSiteFailover && q.Kind != pair.KindRestart {
 		m.Procedure = FromProcedure(q)
 	}

@@ -135,8 +135,8 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		except  []string
 	}{
 		// Labels and drains come from the ledger, not the record. A blocked pair is not ready. Reports omit fields
-		// that the host state has. Only hosts that have never reported have arrivals. Only earlier releases use
-		// short messages. A waiver needs a restore; see TestBackupAndRestore in package witnessd.
+		// that the host state has. Only hosts that have never reported have arrivals. Short messages and the old
+		// load controls are gone. A waiver needs a restore; see TestBackupAndRestore in package witnessd.
 		"pair": {FromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
 			"HostState.duplicate", "HostState.epoch_file_waived", "Pair.scheduled",
@@ -146,6 +146,7 @@ func TestEveryFieldIsConverted(t *testing.T) {
 			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
 			"Pair.replicas", "Pair.copies", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
 		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
+			"Answer.slower", "Answer.rest",
 			"DrillOrder.silence", "Policy.sites", "Replica.delay", "ClusterAnswer.partner_report"}},
 		"condition": {fromCondition(newFilled[pair.Condition](r)), []string{ // only agents' warnings have these
 			"Warning.command_host", "Warning.not_ready", "Warning.blocks_switchover", "Warning.blocks_restart"}},

@@ -35,14 +35,11 @@ func fromDrillTask(r pair.Record, host pair.HostID) *witnessv1.DrillOrder {
 	return m
 }
 
-// toDrilled converts a host's drill state. Agents of older releases send none.
+// toDrilled converts a host's drill state.
 func toDrilled(m *witnessv1.DrillState) pair.DrillReport {
-	if m == nil {
-		return pair.DrillReport{}
-	}
 	d := pair.DrillReport{
-		Knows: true, Unable: limits.Truncate(m.GetUnable(), limits.OutputBytes),
-		Drill: limits.Truncate(m.GetDrill(), limits.IDBytes), Writing: m.GetWriting(),
+		Unable: limits.Truncate(m.GetUnable(), limits.OutputBytes),
+		Drill:  limits.Truncate(m.GetDrill(), limits.IDBytes), Writing: m.GetWriting(),
 		Counted: m.GetCounted(), Trouble: limits.Truncate(limits.OneLine(m.GetTrouble()), limits.OutputBytes),
 		Rows: clampCount(m.GetRows()),
 		Lost: clampCount(m.GetLost()), Twice: clampCount(m.GetTwice()), Loss: m.GetLoss().AsDuration(),

@@ -19,13 +19,6 @@ func normalizeWarnings(e *witnessv1.EngineState, host string) {
 	if e == nil {
 		return
 	}
-	if len(e.GetWarnings()) == 0 && e.GetWarning() != "" { // an agent of an earlier release
-		w := &witnessv1.Warning{Text: e.GetWarning()}
-		if e.GetOnlyKept() {
-			w.Severity = witnessv1.Severity_SEVERITY_NOTICE
-		}
-		e.Warnings = append(e.Warnings, w)
-	}
 	normalizeWarningList(e.GetWarnings(), host)
 }
 
@@ -127,7 +120,7 @@ func showDuplicate(m *witnessv1.HostState, d pair.Duplicate) {
 }
 
 // addWarning puts a normalized warning before the others of its severity. Unless it is a notice, it also goes into the
-// single text that clients of earlier releases display.
+// single text in EngineState.warning.
 func addWarning(e *witnessv1.EngineState, w *witnessv1.Warning) {
 	if e == nil {
 		return

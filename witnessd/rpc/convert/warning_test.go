@@ -9,9 +9,7 @@ import (
 
 func TestNormalizeWarnings(t *testing.T) {
 	for want, e := range map[string]*witnessv1.EngineState{
-		"":                                     {},
-		"db1 other SEVERITY_WARNING a; b\n":    {Warning: "a; b"},
-		"db1 other SEVERITY_NOTICE old data\n": {Warning: "old data", OnlyKept: true},
+		"": {},
 		"db1 disk_2 SEVERITY_CRITICAL b\ndb1 other SEVERITY_WARNING a\n": {Warning: "a; b", Warnings: []*witnessv1.Warning{
 			{Code: "Free text", Severity: 9, Host: "another", Text: "a"},
 			{Code: "disk_2", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Text: "b"},
@@ -30,11 +28,9 @@ func TestNormalizeWarnings(t *testing.T) {
 }
 
 func TestWarningForRefusals(t *testing.T) {
-	for want, e := range map[string]*witnessv1.EngineState{
-		"":                    {Warning: "old data", OnlyKept: true},
-		"of an earlier agent": {Warning: "of an earlier agent"},
-		"no rule":             {Warning: "no rule (mend: c)", Warnings: []*witnessv1.Warning{{Text: "no rule", Command: "c"}}},
-	} {
+	notice := &witnessv1.Warning{Text: "old data", Severity: witnessv1.Severity_SEVERITY_NOTICE}
+	for want, w := range map[string]*witnessv1.Warning{"": notice, "no rule": {Text: "no rule", Command: "c"}} {
+		e := &witnessv1.EngineState{Warning: "the joined text", Warnings: []*witnessv1.Warning{w}}
 		normalizeWarnings(e, "db1")
 		if got := toEngine(e).Warning; got != want {
 			t.Errorf("got %q, want %q", got, want)

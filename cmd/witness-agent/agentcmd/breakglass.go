@@ -14,7 +14,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
 	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/clock"
 )
@@ -43,7 +42,7 @@ The command exits with 0 when clients can commit. You may repeat it.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := config.Load(path)
 			if err != nil {
-				return setup.UsageError(err)
+				return cmdline.WrapUsage(err)
 			}
 			if len(args) > 0 {
 				req.Instance = args[0]

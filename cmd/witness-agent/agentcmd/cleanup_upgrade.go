@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 )
 
 func cleanupUpgradeCommand() *cobra.Command {
@@ -29,13 +29,13 @@ with another data directory. The command is safe to repeat.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := config.Load(path)
 			if err != nil {
-				return setup.UsageError(err)
+				return cmdline.WrapUsage(err)
 			}
 			found := slices.DeleteFunc(c.Instances, func(i config.Instance) bool {
 				return i.Spec().CleanUpUpgrade == nil || (len(args) > 0 && i.Name != args[0])
 			})
 			if len(found) != 1 {
-				return setup.UsageError(fmt.Errorf("name one PostgreSQL instance of %s", path))
+				return cmdline.UsageErrorf("name one PostgreSQL instance of %s", path)
 			}
 			dir, err := found[0].Spec().CleanUpUpgrade(cmd.Context(), dryRun, discardUnarchived)
 			text := "deleted " + dir + " with its WAL and tablespaces"

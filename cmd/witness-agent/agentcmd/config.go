@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
 	"github.com/witnessd/witnessd/deploy"
 	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/internal/cmdline"
 )
 
 // withConfig adds --config to cmd and passes the loaded configuration to run.
@@ -27,7 +27,7 @@ func withConfig(cmd *cobra.Command, run func(*cobra.Command, config.Config) erro
 				"read the log of one that has stopped: docker compose logs SERVICE", err)
 		}
 		if err != nil {
-			return setup.UsageError(err)
+			return cmdline.WrapUsage(err)
 		}
 		return run(cmd, c)
 	}
@@ -70,7 +70,7 @@ func exampleCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			text, ok := examples[engine]
 			if !ok {
-				return setup.UsageError(fmt.Errorf("--engine (%q) must be one of %s", engine, names))
+				return cmdline.UsageErrorf("--engine (%q) must be one of %s", engine, names)
 			}
 			_, err := fmt.Fprint(cmd.OutOrStdout(), text)
 			return err

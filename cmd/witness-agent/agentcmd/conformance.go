@@ -11,7 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/conformance"
-	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
@@ -41,10 +41,10 @@ func conformanceCommand() *cobra.Command {
 	f := conformanceFlags{options: conformance.Options{Login: sqlserver.Default()}}
 	cmd := &cobra.Command{
 		Use: "conformance", Short: "test scratch SQL Server instances for what the agent relies on", Long: conformanceHelp,
-		Args: func(cmd *cobra.Command, args []string) error { return setup.UsageError(cobra.NoArgs(cmd, args)) },
+		Args: func(cmd *cobra.Command, args []string) error { return cmdline.WrapUsage(cobra.NoArgs(cmd, args)) },
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
-	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return setup.UsageError(err) })
+	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cmdline.WrapUsage(err) })
 	flags := cmd.Flags()
 	o := &f.options
 	login := &f.options.Login
@@ -84,7 +84,7 @@ func (f conformanceFlags) run(cmd *cobra.Command) error {
 	}
 	o, err := f.toOptions()
 	if err != nil {
-		return setup.UsageError(err)
+		return cmdline.WrapUsage(err)
 	}
 	o.Output = cmd.OutOrStdout()
 	// The cleanup must run even when the terminal or the reader of a pipe goes away.
@@ -92,7 +92,7 @@ func (f conformanceFlags) run(cmd *cobra.Command) error {
 	report, err := conformance.Run(proc.CancelOnHangup(cmd.Context()), o)
 	switch failed := report.Count(conformance.Fail); {
 	case errors.Is(err, conformance.ErrRefused):
-		return setup.UsageError(err)
+		return cmdline.WrapUsage(err)
 	case err != nil:
 		return err
 	case failed > 0:

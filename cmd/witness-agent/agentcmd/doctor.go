@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/doctor"
 	"github.com/witnessd/witnessd/cmd/witness-agent/cluster"
 	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
@@ -95,11 +96,11 @@ func (f doctorFlags) runChecks(ctx context.Context, w io.Writer, c config.Config
 		f.output = "json"
 	}
 	if f.output != "table" && f.output != "json" {
-		return setup.UsageError(fmt.Errorf("--output (%q) must be table or json", f.output))
+		return cmdline.UsageErrorf("--output (%q) must be table or json", f.output)
 	}
 	options, err := f.toOptions(c)
 	if err != nil {
-		return setup.UsageError(err)
+		return cmdline.WrapUsage(err)
 	}
 	found := append(doctor.Examine(ctx, c, options), cluster.Examine(ctx, c)...)
 	show := setup.PrintFindings

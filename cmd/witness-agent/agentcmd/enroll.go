@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/cmd/witness-agent/cluster"
 	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/corosync"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 )
@@ -54,14 +55,14 @@ func (f enrollFlags) enrollHost(cmd *cobra.Command) error {
 	c, invalid := config.Load(f.path)
 	switch {
 	case errors.Is(invalid, fs.ErrNotExist):
-		return setup.UsageError(errors.Join(err, fmt.Errorf("%w; only a token from \"witnessctl token create --cluster\" "+
+		return cmdline.WrapUsage(errors.Join(err, fmt.Errorf("%w; only a token from \"witnessctl token create --cluster\" "+
 			"works without one", invalid)))
 	case invalid != nil:
-		return setup.UsageError(invalid)
+		return cmdline.WrapUsage(invalid)
 	case err != nil:
 		return err
 	case f.join != cluster.Options{} || len(f.witness) > 0:
-		return setup.UsageError(errors.New("--dry-run, --wide and --witness need a token that was created with --cluster"))
+		return cmdline.UsageErrorf("--dry-run, --wide and --witness need a token that was created with --cluster")
 	}
 	who, err := certificate.Enroll(proc.CancelOnHangup(cmd.Context()), c, token)
 	if err != nil {

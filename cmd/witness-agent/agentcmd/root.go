@@ -42,7 +42,7 @@ func exitCode(err error) int {
 	switch {
 	case errors.Is(err, agent.ErrUnsafe):
 		return exitUnsafe
-	case setup.IsUsageError(err):
+	case cmdline.IsUsageError(err):
 		return exitConfig
 	case errors.Is(err, errIncomplete):
 		return exitIncomplete

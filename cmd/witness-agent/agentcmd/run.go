@@ -12,7 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/cmd/witness-agent/cluster"
-	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/logqueue"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 	"github.com/witnessd/witnessd/internal/version"
@@ -64,7 +64,7 @@ func runAgent(ctx context.Context, path string, insecure bool, logs *logqueue.Qu
 	defer logs.Flush(flushTimeout)
 	c, err := config.Load(path)
 	if err != nil {
-		return setup.UsageError(err)
+		return cmdline.WrapUsage(err)
 	}
 	log := logs.Logger(c.Log.Level, c.Log.Format)
 	c.Insecure = insecure
@@ -73,11 +73,11 @@ func runAgent(ctx context.Context, path string, insecure bool, logs *logqueue.Qu
 		log.WarnContext(ctx, "removed other users' access", "what", what)
 	}
 	if err != nil {
-		return setup.UsageError(err)
+		return cmdline.WrapUsage(err)
 	}
 	startGuard, err := newGuardStarter(path)
 	if err != nil {
-		return setup.UsageError(err)
+		return cmdline.WrapUsage(err)
 	}
 	raiseProcsForGates(c)
 	proc.RaisePriority()

@@ -15,8 +15,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/state"
-	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
 	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
@@ -51,7 +51,7 @@ or unknown, 2 the configuration is wrong or unreadable.`,
 			err = fmt.Errorf("%w; run this command as root", err)
 		}
 		if err != nil {
-			return setup.UsageError(err)
+			return cmdline.WrapUsage(err)
 		}
 		h := host{name: c.Host, windows: runtime.GOOS == "windows"}
 		if *path != defaultConfig {

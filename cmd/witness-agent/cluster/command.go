@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 )
 
@@ -48,7 +48,7 @@ succeeds once both nodes have the vote. It is safe to repeat.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			plan, err := planConfig(*path, "")
 			if err != nil {
-				return setup.UsageError(err)
+				return cmdline.WrapUsage(err)
 			}
 			n := newNode(plan.config, printTo(cmd.OutOrStdout()))
 			if err := n.checkCertificate(); err != nil {
@@ -72,7 +72,7 @@ be in the ring; the witness may be down. The agent keeps running. It is safe to 
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			plan, err := planConfig(*path, "")
 			if err != nil {
-				return setup.UsageError(err)
+				return cmdline.WrapUsage(err)
 			}
 			return newNode(plan.config, printTo(cmd.OutOrStdout())).leave(proc.CancelOnHangup(cmd.Context()), dryRun)
 		},

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/configfile"
 	"github.com/witnessd/witnessd/internal/corosync"
 	"github.com/witnessd/witnessd/internal/identity"
@@ -29,10 +30,10 @@ func Enroll(ctx context.Context, out io.Writer, path string, token corosync.Toke
 	dir := setup.DefaultSharedDir()
 	plan, err := planConfig(path, renderConfig(token, dir))
 	if err != nil {
-		return setup.UsageError(err)
+		return cmdline.WrapUsage(err)
 	}
 	if plan.config.Host != token.Host {
-		return setup.UsageError(fmt.Errorf("the token is for host %s, but %s has host: %s; create a token for that name",
+		return cmdline.WrapUsage(fmt.Errorf("the token is for host %s, but %s has host: %s; create a token for that name",
 			token.Host, path, plan.config.Host))
 	}
 	n := newNode(plan.config, printTo(out))

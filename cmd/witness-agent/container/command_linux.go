@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
 	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/internal/cmdline"
 )
 
 const help = `Run a PostgreSQL or MariaDB host as a container's first process; see docs/guides/containers.md.
@@ -89,7 +89,7 @@ func checkHealth(ctx context.Context, path string, out io.Writer) error {
 		return fmt.Errorf("the agent does not respond; see the container's log: %w", err)
 	}
 	if len(report.Instances) == 0 {
-		return setup.UsageError(errors.New("the agent manages no database"))
+		return cmdline.UsageErrorf("the agent manages no database")
 	}
 	if db, err := openDatabase(c); err == nil && db.isUnmanaged() {
 		if err := db.ping(ctx); err != nil {

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
@@ -137,7 +137,7 @@ func TestWhenTheContainerEnds(t *testing.T) {
 	} {
 		c.s.log = io.Discard // Without a program, nothing is started.
 		ends, err := c.s.handleExit(c.status)
-		if ends != c.ends || (err != nil) != c.isError || setup.IsUsageError(err) != (c.isError && c.status == misused) {
+		if ends != c.ends || (err != nil) != c.isError || cmdline.IsUsageError(err) != (c.isError && c.status == misused) {
 			t.Errorf("%s: ends: %v, error %v", name, ends, err)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/clock"
 	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
@@ -40,7 +41,7 @@ type host struct {
 func prepareHost(ctx context.Context, o options, log io.Writer) error {
 	h := &host{options: o, log: log}
 	if err := h.configure(); err != nil {
-		return setup.UsageError(err)
+		return cmdline.WrapUsage(err)
 	}
 	if err := h.await(ctx, "a certificate", h.enroll); err != nil {
 		return err
@@ -83,7 +84,7 @@ func (h *host) await(ctx context.Context, what string, try func(context.Context)
 		attempt, cancel := context.WithTimeout(ctx, requestTimeout)
 		err := try(attempt)
 		cancel()
-		if err == nil || setup.IsUsageError(err) {
+		if err == nil || cmdline.IsUsageError(err) {
 			return err
 		}
 		if why := engine.OneLine(err.Error()); why != logged {
@@ -102,7 +103,7 @@ func (h *host) enroll(ctx context.Context) error {
 	case filesys.MayExist(h.c.TLS.Cert):
 		return nil
 	case h.tokenFile == "":
-		return setup.UsageError(fmt.Errorf("%s does not exist: pass --token-file, with the output of \"witnessctl token "+
+		return cmdline.WrapUsage(fmt.Errorf("%s does not exist: pass --token-file, with the output of \"witnessctl token "+
 			"create --host %s\"", h.c.TLS.Cert, h.c.Host))
 	}
 	token, err := setup.ReadToken(strings.NewReader(""), h.tokenFile)

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/cmd/witness-agent/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/logqueue"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 	"github.com/witnessd/witnessd/internal/sys/systemd"
@@ -167,7 +167,7 @@ func (s *supervisor) handleExit(status unix.WaitStatus) (done bool, err error) {
 	case !s.everReady:
 		err = fmt.Errorf("the container could not start (%s); see the error above", describeExit(status))
 		if status.ExitStatus() == 2 {
-			err = setup.UsageError(err)
+			err = cmdline.WrapUsage(err)
 		}
 		return true, err
 	}

@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,23 +11,8 @@ import (
 	"github.com/witnessd/witnessd/internal/configfile"
 )
 
-// This file holds the input and output that setup shares with the other witness-agent commands: usage errors,
-// enrollment tokens and the table of doctor's findings.
-
-type usageError struct{ error }
-
-func (e usageError) Unwrap() error { return e.error }
-
-// UsageError marks err as a mistake in the flags or the configuration, which has exit code 2. It returns nil for nil.
-func UsageError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return usageError{err}
-}
-
-// IsUsageError reports whether err wraps an error from UsageError.
-func IsUsageError(err error) bool { return errors.As(err, new(usageError)) }
+// This file holds the input and output that setup shares with the other witness-agent commands: enrollment
+// tokens and the table of doctor's findings.
 
 // ReadToken reads a token from a file, or from in if none is named.
 func ReadToken(in io.Reader, file string) (string, error) {

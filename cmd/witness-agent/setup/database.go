@@ -20,6 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	sqlserversetup "github.com/witnessd/witnessd/agent/engine/sqlserver/setup"
 	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/internal/cmdline"
 )
 
 // runDatabase sets up an engine that the registry can discover: PostgreSQL or MariaDB.
@@ -114,7 +115,7 @@ func (s *setup) planConfig(ctx context.Context) (c config.Config, text string, e
 		return c, "", checkNoOtherManager(c)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		return c, "", UsageError(err)
+		return c, "", cmdline.WrapUsage(err)
 	}
 	database, err := s.selectDatabase(ctx)
 	if err != nil {
@@ -124,7 +125,7 @@ func (s *setup) planConfig(ctx context.Context) (c config.Config, text string, e
 		return c, "", err
 	}
 	if c, err = config.Parse([]byte(text)); err != nil {
-		return c, "", UsageError(fmt.Errorf("the flags do not produce a valid configuration: %w", err))
+		return c, "", cmdline.WrapUsage(fmt.Errorf("the flags do not produce a valid configuration: %w", err))
 	}
 	c.File = s.path
 	return c, text, checkNoOtherManager(c)
@@ -186,7 +187,7 @@ func (s *setup) selectDatabase(ctx context.Context) (config.Instance, error) {
 			"server and initialize a database (Debian's packages do both), also on the future mirror")
 	case s.dataDir != "":
 		return config.Instance{},
-			UsageError(fmt.Errorf("no database found in %s; the data directories are %s", s.dataDir,
+			cmdline.WrapUsage(fmt.Errorf("no database found in %s; the data directories are %s", s.dataDir,
 				strings.Join(dirs, ", ")))
 	case len(found) > 1:
 		if isDefault := found[0].Spec().Setup.IsDefault; isDefault != nil && isDefault(ctx) {
@@ -251,7 +252,7 @@ func (s *setup) selectMirror(c config.Config) (config.Instance, error) {
 		}
 		dirs = append(dirs, dir)
 	}
-	return config.Instance{}, UsageError(fmt.Errorf("%s has instances in %s; choose the mirror with --data-dir",
+	return config.Instance{}, cmdline.WrapUsage(fmt.Errorf("%s has instances in %s; choose the mirror with --data-dir",
 		s.path, strings.Join(dirs, ", ")))
 }
 
@@ -274,7 +275,7 @@ func (s *setup) vacateMirror(ctx context.Context, c config.Config, partner strin
 	}
 	spec := i.Spec()
 	if spec.Setup == nil {
-		return nil, UsageError(fmt.Errorf("--mirror does not support engine %s of instance %s", i.Engine, i.Name))
+		return nil, cmdline.UsageErrorf("--mirror does not support engine %s of instance %s", i.Engine, i.Name)
 	}
 	return spec.Setup.Vacate(ctx, partner, s.setAside, dry)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/engine/postgres"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/test/need"
 )
 
@@ -153,7 +154,7 @@ func TestSetupAsks(t *testing.T) {
 	}
 	for flag, dirs := range map[string][]string{"--data-dir": {"/pg/main", "/pg/hr"}, "--witness": {"/pg/main"}} {
 		s, _ := newSetup(t, "", dirs...)
-		if _, err := s.ensureConfig(); err == nil || !IsUsageError(err) || !strings.Contains(err.Error(), flag) {
+		if _, err := s.ensureConfig(); err == nil || !cmdline.IsUsageError(err) || !strings.Contains(err.Error(), flag) {
 			t.Errorf("want %s in %v", flag, err)
 		}
 		if _, err := os.Stat(s.path); err == nil {
@@ -232,15 +233,15 @@ func TestSetupOfAReplica(t *testing.T) {
 	if err := s.printOutcome("db3", refused); err != nil || !strings.Contains(out.String(), "replica add PAIR --host db3") {
 		t.Errorf("before the primary admits it: %v\n%s", err, out)
 	}
-	if _, err := s.vacateMirror(t.Context(), config.Config{}, "db1:5432", true); !IsUsageError(err) {
+	if _, err := s.vacateMirror(t.Context(), config.Config{}, "db1:5432", true); !cmdline.IsUsageError(err) {
 		t.Errorf("no data directory was selected for the clone: %v", err)
 	}
 	s.sql.engine = "sqlserver"
-	if err := s.run(t.Context()); !IsUsageError(err) || !strings.Contains(err.Error(), "only a primary and its") {
+	if err := s.run(t.Context()); !cmdline.IsUsageError(err) || !strings.Contains(err.Error(), "only a primary and its") {
 		t.Errorf("SQL Server: %v", err)
 	}
 	s.mirror = true
-	if err := s.run(t.Context()); !IsUsageError(err) || !strings.Contains(err.Error(), "--mirror or --replica") {
+	if err := s.run(t.Context()); !cmdline.IsUsageError(err) || !strings.Contains(err.Error(), "--mirror or --replica") {
 		t.Errorf("both flags: %v", err)
 	}
 }

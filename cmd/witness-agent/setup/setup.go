@@ -23,6 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	sqlserversetup "github.com/witnessd/witnessd/agent/engine/sqlserver/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/filesys"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 )
@@ -155,16 +156,16 @@ func (s *setup) run(ctx context.Context) error {
 func (s *setup) runEngine(ctx context.Context) error {
 	switch sqlServer := s.meansSQLServer(); {
 	case s.replica && s.mirror:
-		return UsageError(errors.New("a host is either the mirror or a replica; pass --mirror or --replica"))
+		return cmdline.UsageErrorf("a host is either the mirror or a replica; pass --mirror or --replica")
 	case s.replica && sqlServer:
-		return UsageError(errors.New("--replica: a SQL Server pair has only a primary and its mirror"))
+		return cmdline.UsageErrorf("--replica: a SQL Server pair has only a primary and its mirror")
 	case sqlServer && len(s.virtualIPs) > 0:
-		return UsageError(errors.New("--vip: for SQL Server, set vip.addresses in the configuration"))
+		return cmdline.UsageErrorf("--vip: for SQL Server, set vip.addresses in the configuration")
 	case sqlServer:
 		return s.runSQLServer(ctx)
 	}
 	if len(s.sql.given) > 0 {
-		return UsageError(fmt.Errorf("%s: only for SQL Server, and none was found; add --engine sqlserver, and "+
+		return cmdline.WrapUsage(fmt.Errorf("%s: only for SQL Server, and none was found; add --engine sqlserver, and "+
 			"--instance HOST:PORT if it is not installed in the usual way",
 			strings.Join(s.sql.given, ", ")))
 	}
@@ -257,7 +258,7 @@ func (s *setup) promptIfEmpty(what, flag string, value *string) error {
 		*value = strings.TrimSpace(line)
 	}
 	if *value == "" {
-		return UsageError(fmt.Errorf("missing %s; pass it with %s", what, flag))
+		return cmdline.UsageErrorf("missing %s; pass it with %s", what, flag)
 	}
 	return nil
 }
@@ -334,7 +335,7 @@ func (s *setup) requestCertificate(ctx context.Context, c config.Config) error {
 		}
 	}
 	if token == "" && !s.interactive {
-		return UsageError(fmt.Errorf("no token was read from %s: pass the output of \"witnessctl token create "+
+		return cmdline.WrapUsage(fmt.Errorf("no token was read from %s: pass the output of \"witnessctl token create "+
 			"--host %s\", or see why that command has failed", cmp.Or(s.tokenFile, "standard input"), c.Host))
 	}
 	if err := s.promptIfEmpty("a token, as witnessctl token create --host "+c.Host+" prints it",

@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
 	sqlserversetup "github.com/witnessd/witnessd/agent/engine/sqlserver/setup"
 	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/internal/cmdline"
 )
 
 // meansSQLServer reports whether to set up SQL Server. If the host also has PostgreSQL or MariaDB, SQL Server
@@ -90,17 +91,17 @@ func (s *setup) runSQLServer(ctx context.Context) error {
 func (s *setup) loadSQLServer() (config.Config, *config.Instance, error) {
 	s.sql.Windows = runtime.GOOS == "windows"
 	if err := s.sql.validate(); err != nil {
-		return config.Config{}, nil, UsageError(err)
+		return config.Config{}, nil, cmdline.WrapUsage(err)
 	}
 	if s.dataDir != "" || s.setAside {
-		return config.Config{}, nil, UsageError(errors.New("--data-dir and --set-aside are not for SQL Server"))
+		return config.Config{}, nil, cmdline.UsageErrorf("--data-dir and --set-aside are not for SQL Server")
 	}
 	c, err := config.Load(s.path)
 	_, _, notAddress := net.SplitHostPort(s.sql.Instance)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil, nil
 	} else if err != nil {
-		return c, nil, UsageError(err)
+		return c, nil, cmdline.WrapUsage(err)
 	}
 	var meant []config.Instance
 	for _, i := range c.Instances {
@@ -112,11 +113,11 @@ func (s *setup) loadSQLServer() (config.Config, *config.Instance, error) {
 	case len(meant) == 1:
 		return c, &meant[0], nil
 	case len(meant) > 1:
-		return c, nil, UsageError(fmt.Errorf("%s has several SQL Server instances: choose one with --instance", s.path))
+		return c, nil, cmdline.UsageErrorf("%s has several SQL Server instances: choose one with --instance", s.path)
 	case s.sql.LoginOnly && notAddress == nil:
 		return c, nil, nil // another host's instance
 	}
-	return c, nil, UsageError(fmt.Errorf("%s has no such SQL Server instance, and setup does not edit it: add the "+
+	return c, nil, cmdline.WrapUsage(fmt.Errorf("%s has no such SQL Server instance, and setup does not edit it: add the "+
 		"instance (witness-agent config example --engine sqlserver), or delete the file", s.path))
 }
 
@@ -151,7 +152,7 @@ func (s *setup) planSQLServer(ctx context.Context, c config.Config, i *config.In
 		plan, err = sqlserversetup.NewPlan(ctx, o, nil)
 	}
 	if _, usage := errors.AsType[sqlserversetup.UsageError](err); usage {
-		err = UsageError(err)
+		err = cmdline.WrapUsage(err)
 	}
 	if err == nil && i == nil {
 		plan.Config.Policy = cmp.Or(s.sql.policy, plan.Config.Policy)
@@ -190,7 +191,7 @@ func (s *setup) configureSQLServer(plan *sqlserversetup.Plan) (config.Config, er
 	}
 	parsed, err := config.Parse([]byte(text))
 	if err != nil {
-		return parsed, UsageError(fmt.Errorf("the flags do not produce a valid configuration: %w", err))
+		return parsed, cmdline.WrapUsage(fmt.Errorf("the flags do not produce a valid configuration: %w", err))
 	}
 	parsed.File = s.path
 	if err := s.checkIdentity(parsed); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	sqlserversetup "github.com/witnessd/witnessd/agent/engine/sqlserver/setup"
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/test/fake/sqlservertest"
 )
 
@@ -54,7 +55,7 @@ func TestSetupSQLServerPrintsWorkingCommands(t *testing.T) {
 	second := append(strings.Fields(strings.ReplaceAll(commands[0][1], "'", "")), "--dry-run")
 	third := strings.Fields(strings.ReplaceAll(commands[1][1], "'", ""))
 	two := stockInstance(t, "sql2")
-	if _, err := runSetup(t, two, dir, second...); err == nil || !IsUsageError(err) {
+	if _, err := runSetup(t, two, dir, second...); err == nil || !cmdline.IsUsageError(err) {
 		t.Errorf("without the password file: %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "sqlserver.password"), []byte("Copied-password-1\n"), 0o600); err != nil {
@@ -87,7 +88,7 @@ func TestSetupExplainsMirroringPolicy(t *testing.T) {
 	if err != nil || !strings.Contains(out, "policy: bounded. ") || !partnerIsBounded.MatchString(out) {
 		t.Errorf("with the bound: %v\n%s", err, out)
 	}
-	if _, err := run("--policy", "loose"); !IsUsageError(err) {
+	if _, err := run("--policy", "loose"); !cmdline.IsUsageError(err) {
 		t.Errorf("an unknown policy: %v", err)
 	}
 }
@@ -125,7 +126,7 @@ func TestSetupSQLServerWritesConfiguration(t *testing.T) {
 func TestSetupRefusesSQLServerFlagsForOthers(t *testing.T) {
 	s := &setup{path: filepath.Join(t.TempDir(), "agent.yaml"), dataDir: "/pg/main"}
 	s.find, s.sql.given = func() ([]config.Instance, error) { return nil, nil }, []string{"--dry-run"}
-	if err := s.run(t.Context()); err == nil || !IsUsageError(err) {
+	if err := s.run(t.Context()); err == nil || !cmdline.IsUsageError(err) {
 		t.Errorf("a dry run that would not be dry: %v", err)
 	}
 }

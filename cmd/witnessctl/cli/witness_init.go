@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"path/filepath"
 	"strings"
@@ -131,7 +130,7 @@ func (r *runner) awaitQuorum(ctx context.Context, i *install.Installer) {
 		if why == "" || ctx.Err() == nil { // An attempt that was cut short hides the cause.
 			why = classifyError(cmd, err).Why
 		}
-		if errors.As(err, new(*cmdline.UsageError)) || clock.Sleep(ctx, quorumRetryInterval) != nil {
+		if cmdline.IsUsageError(err) || clock.Sleep(ctx, quorumRetryInterval) != nil {
 			r.printStderr("warning: the witness is not known to be available: %s\n  do:  witnessctl status\n",
 				table.Clean(why))
 			return

@@ -1,13 +1,13 @@
 package nodecmd
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 	"github.com/witnessd/witnessd/witnessd"
 )
@@ -41,9 +41,9 @@ func recoverCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case cmd.Flags().Changed("backup") && (options.Backup == "" || options.Alone):
-				return &configError{errors.New("--backup needs a file name and cannot be combined with --alone")}
+				return cmdline.UsageErrorf("--backup needs a file name and cannot be combined with --alone")
 			case options.Generation != 0 && !options.Alone:
-				return &configError{errors.New("--generation needs --alone")}
+				return cmdline.UsageErrorf("--generation needs --alone")
 			}
 			c, err := loadOfflineConfig(path, insecure)
 			if err != nil {
@@ -121,7 +121,7 @@ func loadOfflineConfig(path string, insecure bool) (witnessd.Config, error) {
 	c.Insecure = insecure
 	restrictIfEmpty(c.DataDir)
 	if err := c.CheckPermissions(); err != nil {
-		return c, &configError{err}
+		return c, cmdline.WrapUsage(err)
 	}
 	return c, nil
 }

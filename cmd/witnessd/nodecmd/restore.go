@@ -1,12 +1,12 @@
 package nodecmd
 
 import (
-	"errors"
 	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 	"github.com/witnessd/witnessd/witnessd"
 )
@@ -52,7 +52,7 @@ See docs/on-call/restore-witness.md.`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if snapshot == "" {
-				return &configError{errors.New("specify the backup with --snapshot FILE")}
+				return cmdline.UsageErrorf("specify the backup with --snapshot FILE")
 			}
 			c, err := loadOfflineConfig(path, insecure)
 			if err != nil {

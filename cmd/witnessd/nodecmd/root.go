@@ -3,7 +3,6 @@ package nodecmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -34,7 +33,7 @@ func Run(ctx context.Context, args []string) int {
 }
 
 func exitCode(err error) int {
-	if _, ok := errors.AsType[*configError](err); ok {
+	if cmdline.IsUsageError(err) {
 		return exitConfig
 	}
 	return exitFailed
@@ -72,7 +71,7 @@ Exit codes:
 		if at == cmd { // the root has only --version, so the flag was probably meant for run
 			err = fmt.Errorf("%w; to run a node: witnessd run --config FILE", err)
 		}
-		return &configError{err}
+		return cmdline.WrapUsage(err)
 	})
 	cmd.AddCommand(runCommand(), configCommand(), foundCommand(), recoverCommand(), restoreCommand(), versionCommand())
 	cmd.Flags().BoolP("version", "v", false, "print the version")
@@ -97,7 +96,7 @@ func restyleBuiltins(parent *cobra.Command) {
 func usageArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {
-			return &configError{err}
+			return cmdline.WrapUsage(err)
 		}
 		return nil
 	}

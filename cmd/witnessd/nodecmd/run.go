@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/witnessd/witnessd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/sys/logqueue"
 	"github.com/witnessd/witnessd/internal/sys/proc"
 	"github.com/witnessd/witnessd/internal/version"
@@ -25,16 +26,10 @@ const (
 	faultFlushTimeout = 250 * time.Millisecond
 )
 
-// configError marks an error in the command line or the configuration.
-type configError struct{ err error }
-
-func (e *configError) Error() string { return e.err.Error() }
-func (e *configError) Unwrap() error { return e.err }
-
 func loadConfig(path string) (witnessd.Config, error) {
 	c, err := witnessd.LoadConfig(path)
 	if err != nil {
-		return c, &configError{err}
+		return c, cmdline.WrapUsage(err)
 	}
 	return c, nil
 }
@@ -76,7 +71,7 @@ func runNode(ctx context.Context, path string, insecure bool, logs *logqueue.Que
 	c.Insecure = insecure
 	restrictIfEmpty(c.DataDir)
 	if err := errors.Join(c.CheckPermissions(), c.CheckRecovery()); err != nil {
-		return &configError{err}
+		return cmdline.WrapUsage(err)
 	}
 	log := logs.Logger(c.Log.Level, c.Log.Format)
 	feedWatchdog, err := openWatchdog(log)

@@ -71,7 +71,7 @@ func (a *applier) converge(ctx context.Context) error {
 		}
 		if since.IsZero() {
 			since = clock.Now()
-			a.run.progress.PrintNote(state)
+			a.run.progress.printNote(state)
 		}
 		if err := clock.Sleep(ctx, applyPollInterval); err != nil {
 			return err

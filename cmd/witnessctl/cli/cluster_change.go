@@ -71,7 +71,7 @@ func (r *runner) addClusterNode(
 	q := &witnessv1.AddClusterNodeRequest{Cluster: cluster, Host: host, Labels: labels, By: r.globals.by}
 	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.AddClusterNode, q, "NODE_BEHIND", "STALE_REVISION")
 	if err == nil {
-		r.progress.PrintNote(fmt.Sprintf("%s is in cluster %s, which has %d of 2 nodes", host, cluster,
+		r.progress.printNote(fmt.Sprintf("%s is in cluster %s, which has %d of 2 nodes", host, cluster,
 			len(a.GetCluster().GetNodes())))
 	}
 	return a, err
@@ -110,7 +110,7 @@ a node that was away may start with outdated data: use it only with shared stora
 			return err
 		}
 		if handover != "" {
-			r.progress.PrintNote(view.HandoverEffect(a.GetCluster().GetHandover()))
+			r.progress.printNote(view.HandoverEffect(a.GetCluster().GetHandover()))
 		}
 		return r.printResponse(a, func(view.View) string { return view.ClusterOf(a.GetCluster(), false).Line() + "\n" })
 	})
@@ -142,7 +142,7 @@ check any other node that is unreachable: the cluster is then removed with a war
 		}
 		isUnreachable := func(n *witnessv1.ClusterNode) bool { return !n.GetReporting() }
 		if c := a.GetCluster(); q.GetForce() || (c.GetEpoch() > 0 && slices.ContainsFunc(c.GetNodes(), isUnreachable)) {
-			r.progress.PrintNote("if corosync.conf still has the quorum device, losing a node now costs quorum: " +
+			r.progress.printNote("if corosync.conf still has the quorum device, losing a node now costs quorum: " +
 				"run witness-agent cluster leave on both nodes")
 		}
 		return r.printResponse(a, func(view.View) string { return a.GetCluster().GetName() + " is removed\n" })

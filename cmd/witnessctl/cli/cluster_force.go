@@ -73,7 +73,7 @@ func (r *runner) forceVote(
 	c := view.ClusterOf(before.GetCluster(), false)
 	q.Cluster, q.By, q.ExpectedEpoch = c.GetId(), r.globals.by, cmp.Or(q.GetExpectedEpoch(), c.GetEpoch())
 	if off := c.FindHostOff(); q.GetHostOff() == "" {
-		r.progress.PrintNote(c.Line())
+		r.progress.printNote(c.Line())
 		if off == "" {
 			return nil, &client.RefusalError{Reason: reasonHostOff, Detail: "no node is waiting for a partner that is off"}
 		}

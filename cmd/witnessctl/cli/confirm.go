@@ -30,7 +30,7 @@ func (r *runner) withHostOffPrompt(
 	if !ok || refusal.Reason != reasonHostOff || *confirmed != "" || !r.isInteractive() {
 		return b, err
 	}
-	r.progress.PrintNote(refusal.Detail)
+	r.progress.printNote(refusal.Detail)
 	*confirmed, err = r.promptHostOff(ctx, host)
 	if err != nil {
 		return b, err
@@ -47,7 +47,7 @@ func (r *runner) promptHostOff(ctx context.Context, host string) (string, error)
 
 // promptForHost prints a question and fails unless the user types the host's name.
 func (r *runner) promptForHost(ctx context.Context, question, host string) (string, error) {
-	if err := r.progress.WithLineCleared(func() error {
+	if err := r.progress.withLineCleared(func() error {
 		_, err := fmt.Fprint(r.err, table.Wrap(question, 0, ""))
 		return err
 	}); err != nil {

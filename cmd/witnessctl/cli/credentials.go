@@ -35,7 +35,7 @@ func (r *runner) repeatInsecureWarning() {
 	r.lines++
 	if r.lines >= height-1 {
 		r.lines = 0
-		r.progress.PrintNote(warnInsecure)
+		r.progress.printNote(warnInsecure)
 	}
 }
 
@@ -45,7 +45,7 @@ func (r *runner) loadCredentials(s *Settings) (credentials.TransportCredentials,
 		return r.credentials, nil
 	}
 	if r.globals.insecure {
-		r.progress.PrintNote(warnInsecure)
+		r.progress.printNote(warnInsecure)
 		return (*identity.Keeper)(nil).Dialer(nil), nil
 	}
 	if s.TLS == "" {
@@ -78,10 +78,10 @@ func (r *runner) loadCredentials(s *Settings) (credentials.TransportCredentials,
 		return nil, &cmdline.UsageError{Text: err.Error(), Remedy: "check this machine's clock"}
 	}
 	if caWarning != "" {
-		r.progress.PrintNote(caWarning)
+		r.progress.printNote(caWarning)
 	}
 	if identity.Due(k.RenewBy()) && (caWarning == "" || ca.Expires.After(k.Expires())) {
-		r.progress.PrintNote("your certificate expires in " + view.Duration(left) + "; get a new one: " +
+		r.progress.printNote("your certificate expires in " + view.Duration(left) + "; get a new one: " +
 			renewalCommand(k.Self()))
 	}
 	r.who = k.Self()

@@ -43,7 +43,7 @@ Each change is shown once. With -o json each event is one line, and a change als
 			return err
 		}
 		if q.After != nil && !q.GetLasting() && after+1 < a.GetOldest() {
-			r.progress.PrintNote("the history no longer holds the first of these events")
+			r.progress.printNote("the history no longer holds the first of these events")
 		}
 		if r.settings.Output == outputTable {
 			if err := r.write(r.newView().Events(a)); err != nil {
@@ -110,7 +110,7 @@ func (r *runner) followEvents(
 			Open: adminStream(witnessv1.AdminServiceClient.WatchEvents, q),
 			Handle: func(m *witnessv1.WatchEventsResponse) (bool, error) {
 				if m.GetMissed() {
-					r.progress.PrintNote("events are missing here: the history no longer holds them")
+					r.progress.printNote("events are missing here: the history no longer holds them")
 				}
 				for _, e := range m.GetEvents() {
 					if e.GetSequence() <= q.GetAfter() {

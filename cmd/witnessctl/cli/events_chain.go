@@ -45,15 +45,15 @@ func parseChainHeads(saved []string) (chainHeads, error) {
 	return all, nil
 }
 
-// verifyChain checks the events of an export in order.
-type verifyChain struct {
+// verifiedChain checks the events of an export in order.
+type verifiedChain struct {
 	output.Verification
 
 	Hash protocol.ChainHash // of the last event
 }
 
 // Text describes the result.
-func (v verifyChain) Text() string {
+func (v verifiedChain) Text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d events, %d to %d, are intact\n", v.Events, v.First, v.Last)
 	if v.LastWithoutHash > 0 {
@@ -68,8 +68,8 @@ func (v verifyChain) Text() string {
 }
 
 // verifyEvents checks the hash chain of an export, and that it contains the saved heads.
-func verifyEvents(r io.Reader, saved chainHeads) (verifyChain, error) {
-	var v verifyChain
+func verifyEvents(r io.Reader, saved chainHeads) (verifiedChain, error) {
+	var v verifiedChain
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxEventLine)
 	for lines.Scan() {
@@ -105,7 +105,7 @@ func verifyEvents(r io.Reader, saved chainHeads) (verifyChain, error) {
 }
 
 // checkEvent verifies the next event.
-func (v *verifyChain) checkEvent(e *witnessv1.Event, saved chainHeads) error {
+func (v *verifiedChain) checkEvent(e *witnessv1.Event, saved chainHeads) error {
 	n := e.GetSequence()
 	raw := e.GetHash()
 	before := v.Hash

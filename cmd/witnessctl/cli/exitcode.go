@@ -147,7 +147,7 @@ func (r *runner) printStderr(format string, args ...any) {
 // classifyError maps an error to an exit code, a cause and a remedy. It uses types and reason codes, never text.
 func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 	e := output.ErrorDocument{Code: exitFailed, What: cmd.CommandPath(), Why: describeRPCError(err)}
-	about := adviceSubject{}
+	about := errorSubject{}
 	if a, ok := errors.AsType[*commandError](err); ok {
 		e.What, e.Why, e.Do, about = a.what, describeRPCError(a.err), rpcRemedy(a.err), a.about
 	} else {
@@ -164,7 +164,7 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 		e.Code = exitNotDone
 		e.Why = cmp.Or(o.GetDetail(), "the witness gives no reason")
 		e.Reason = o.GetReason()
-		e.Do = about.RemedyFor(o.GetReason(), cmd)
+		e.Do = about.remedyFor(o.GetReason(), cmd)
 		return e
 	}
 	if back, ok := errors.AsType[*rolledBackError](err); ok {
@@ -173,7 +173,7 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 		e.Do = "it was rolled back on both hosts; fix the cause and retry"
 	}
 	if late, ok := errors.AsType[*waitTimeoutError](err); ok {
-		e.Code, e.Why, e.Do = exitRefused, late.Error(), about.DefaultRemedy()
+		e.Code, e.Why, e.Do = exitRefused, late.Error(), about.defaultRemedy()
 	}
 	if r, ok := errors.AsType[*client.RefusalError](err); ok {
 		e.Code = exitRefused
@@ -181,7 +181,7 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 		e.Reason = r.Reason
 		e.Metadata = r.Metadata
 		about.Pair = cmp.Or(about.Pair, r.Metadata["pair"])
-		e.Do = cmp.Or(about.SuggestNames(), r.Remedy, about.RemedyFor(r.Reason, cmd))
+		e.Do = cmp.Or(about.suggestNames(), r.Remedy, about.remedyFor(r.Reason, cmd))
 		if r.OutcomeUnknown {
 			e.Why += "; an earlier attempt got no response and may have been accepted"
 		}
@@ -193,10 +193,10 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 		if u.NoLeader {
 			e.Why = "the witness has no leader; " + e.Why
 			e.Do = cmp.Or(u.Remedy(),
-				"bring back nodes until a majority is up (see witnessctl status); "+about.NoLeaderHint())
+				"bring back nodes until a majority is up (see witnessctl status); "+about.noLeaderHint())
 		}
 		if u.OutcomeUnknown {
-			e.Do = "check the state before you retry: " + about.ShowCommand() + "; " + e.Do
+			e.Do = "check the state before you retry: " + about.showCommand() + "; " + e.Do
 		}
 	}
 	if o, ok := errors.AsType[*notMemberError](err); ok {

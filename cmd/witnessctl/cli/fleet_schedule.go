@@ -65,7 +65,7 @@ func (r *runner) rebaseStart(ctx context.Context, o *campaignOptions) error {
 	}
 	at, err := parseStartTime(o.atText, s.GetAt().AsTime().In(now.Location()))
 	if err == nil && !at.Equal(o.at.AsTime()) {
-		r.progress.PrintNote("this machine's clock differs from the witness's, so --at counts from the witness's time")
+		r.progress.printNote("this machine's clock differs from the witness's, so --at counts from the witness's time")
 		o.at = timestamppb.New(at)
 	}
 	return err

@@ -28,7 +28,7 @@ func (r *runner) checkReboot(ctx context.Context, c *witnessv1.Campaign, where [
 		clusters, err = r.listClusters(ctx, false)
 	}
 	if err != nil {
-		r.progress.PrintNote("cannot read the current state of the hosts: do not reboot them yet")
+		r.progress.printNote("cannot read the current state of the hosts: do not reboot them yet")
 		return cmp.Or(ended, err)
 	}
 	clusterRisks, reminder := view.ClusterRebootRisks(clusters, lost)
@@ -40,7 +40,7 @@ func (r *runner) checkReboot(ctx context.Context, c *witnessv1.Campaign, where [
 		return err
 	}
 	if reminder != "" {
-		r.progress.PrintNote(reminder)
+		r.progress.printNote(reminder)
 	}
 	if ended != nil || len(risks) == 0 {
 		return ended

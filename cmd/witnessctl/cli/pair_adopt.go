@@ -41,7 +41,7 @@ command for each lost host, and again if the witness elects a leader while the p
 		if err != nil {
 			return err
 		}
-		r.progress.PrintNote(args[0] + " no longer waits for the epoch file of " + q.GetHost())
+		r.progress.printNote(args[0] + " no longer waits for the epoch file of " + q.GetHost())
 		return r.printChangedPair(a)
 	})
 	cmd.Flags().StringVar(&q.Host, "host", "", "`host` whose epoch file is permanently lost")

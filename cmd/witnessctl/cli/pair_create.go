@@ -111,7 +111,7 @@ func (r *runner) createPair(ctx context.Context, q *witnessv1.CreatePairRequest,
 	}
 	if unknown := unknownHosts(a.GetPair()); len(unknown) > 0 {
 		// The witness cannot distinguish a host that is still booting from a misspelled name.
-		r.progress.PrintNote(fmt.Sprintf("waiting up to %s, but the witness knows nothing of %s yet: check the spelling, "+
+		r.progress.printNote(fmt.Sprintf("waiting up to %s, but the witness knows nothing of %s yet: check the spelling, "+
 			"and that the agent runs", view.Duration(wait), strings.Join(unknown, " and ")))
 	}
 	return (&pairWaiter{run: r, armed: true}).wait(ctx, a.GetPair().GetId(), wait)

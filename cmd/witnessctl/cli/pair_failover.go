@@ -153,7 +153,7 @@ func (r *runner) acceptOlderPrimary(
 		h := findPrimary(now)
 		return h.GetFresh() && h.GetReport().GetComplaint() == findPrimary(p).GetReport().GetComplaint()
 	}}
-	r.progress.PrintNote(q.GetTarget() + " is opening with its older data")
+	r.progress.printNote(q.GetTarget() + " is opening with its older data")
 	if err := w.wait(ctx, p.GetName(), cmp.Or(r.waitTimeout, defaultWaitTimeout)); err != nil {
 		return err
 	}

@@ -158,7 +158,7 @@ func (r *runner) restartReplica(
 	}
 	w, err := r.watchProcedure(ctx, b.id, what, true)
 	if err != nil {
-		r.progress.PrintNote("the remaining hosts were not restarted: repeat this command")
+		r.progress.printNote("the remaining hosts were not restarted: repeat this command")
 		return "", err
 	}
 	if w.outcome.GetDone() {

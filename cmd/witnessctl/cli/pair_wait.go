@@ -212,11 +212,11 @@ func (w *pairWaiter) printProgress() {
 	switch {
 	case w.printed.IsZero():
 		w.printed = now
-		w.run.progress.PrintNote(w.last.GetName() + ": waiting until " + w.wantedState())
+		w.run.progress.printNote(w.last.GetName() + ": waiting until " + w.wantedState())
 	case w.state != w.shown && (lasts || now.Sub(w.printed) >= maxSilentInterval):
 		w.shown = w.state
 		w.printed = now
-		w.run.progress.PrintNote(w.describeState())
+		w.run.progress.printNote(w.describeState())
 	}
 }
 

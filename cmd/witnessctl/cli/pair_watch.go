@@ -101,7 +101,7 @@ func (w *pairWatcher) warnIfStale() {
 		if tried := lastRPCError(w.run.nodes); tried != "" {
 			text += ": " + tried
 		}
-		w.run.progress.PrintNote(text)
+		w.run.progress.printNote(text)
 	}
 	w.warned = true
 }

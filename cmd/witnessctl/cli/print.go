@@ -79,7 +79,7 @@ func encodeJSON(m proto.Message) ([]byte, error) {
 
 // write prints to stdout, after clearing the progress line.
 func (r *runner) write(text string) error {
-	return r.progress.WithLineCleared(func() error {
+	return r.progress.withLineCleared(func() error {
 		_, err := io.WriteString(r.out, text)
 		return err
 	})
@@ -91,7 +91,7 @@ func (r *runner) printInfo(format string, args ...any) error {
 	if r.settings.Output != outputTable {
 		to = r.err
 	}
-	return r.progress.WithLineCleared(func() error {
+	return r.progress.withLineCleared(func() error {
 		_, err := fmt.Fprintf(to, format, args...)
 		return err
 	})

@@ -124,7 +124,7 @@ func (w *procedureWatcher) printResult(ctx context.Context) error {
 	}
 	now, err := w.run.getPair(ctx, pair, false)
 	if err != nil {
-		w.run.progress.PrintNote(fmt.Sprintf("cannot read the pair's current state: %v", err))
+		w.run.progress.printNote(fmt.Sprintf("cannot read the pair's current state: %v", err))
 		return nil
 	}
 	p := now.GetPair()

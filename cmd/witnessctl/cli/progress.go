@@ -82,16 +82,16 @@ func (p *progressPrinter) clearLocked() {
 	}
 }
 
-// WithLineCleared erases the progress line and calls write with the lock held.
-func (p *progressPrinter) WithLineCleared(write func() error) error {
+// withLineCleared erases the progress line and calls write with the lock held.
+func (p *progressPrinter) withLineCleared(write func() error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.clearLocked()
 	return write()
 }
 
-// PrintNote prints a message that stays on the screen.
-func (p *progressPrinter) PrintNote(text string) {
+// printNote prints a message that stays on the screen.
+func (p *progressPrinter) printNote(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.clearLocked()

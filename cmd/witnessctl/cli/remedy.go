@@ -9,8 +9,8 @@ import (
 
 // This file tells users of witnessctl what to do about an error that came without a remedy.
 
-// adviceSubject is the target of a command: a pair, a cluster, or the nodes of the witness.
-type adviceSubject struct {
+// errorSubject is the target of a command: a pair, a cluster, or the nodes of the witness.
+type errorSubject struct {
 	Pair     string   // as the user typed it; empty if the command names no pair
 	Cluster  string   // likewise
 	Similar  []string // similar names, if the pair or cluster does not exist
@@ -18,8 +18,8 @@ type adviceSubject struct {
 	Nodes    bool
 }
 
-// ShowCommand returns the command that shows the subject's state.
-func (s adviceSubject) ShowCommand() string {
+// showCommand returns the command that shows the subject's state.
+func (s errorSubject) showCommand() string {
 	switch {
 	case s.Nodes:
 		return "witnessctl status"
@@ -29,24 +29,24 @@ func (s adviceSubject) ShowCommand() string {
 	return "witnessctl pair show " + cmp.Or(s.Pair, "NAME")
 }
 
-// RemedyFor returns the remedy for a refusal that came without one. For a reason code that is newer than this
+// remedyFor returns the remedy for a refusal that came without one. For a reason code that is newer than this
 // program, it names a command with more information.
-func (s adviceSubject) RemedyFor(reason string, cmd *cobra.Command) string {
+func (s errorSubject) remedyFor(reason string, cmd *cobra.Command) string {
 	switch {
 	case s.Nodes:
-		return nodeAdvice(reason)
+		return nodeRemedy(reason)
 	case reason == "BAD_SPEC", reason == "BAD_REQUEST":
 		return "see " + cmd.CommandPath() + " --help"
 	case reason == "READINESS_CHECK_FAILED" && cmd.Name() == "upgrade":
 		return "fix the cause on every host, and repeat the command; see docs/guides/postgresql-upgrade.md"
 	case s.Cluster != "":
-		return clusterAdvice(reason, s.Cluster)
+		return clusterRemedy(reason, s.Cluster)
 	}
-	return cmp.Or(pairAdvice(reason, cmp.Or(s.Pair, "NAME")), s.DefaultRemedy())
+	return cmp.Or(pairRemedy(reason, cmp.Or(s.Pair, "NAME")), s.defaultRemedy())
 }
 
-// SuggestNames suggests what the user may have meant by an unknown name, or returns "".
-func (s adviceSubject) SuggestNames() string {
+// suggestNames suggests what the user may have meant by an unknown name, or returns "".
+func (s errorSubject) suggestNames() string {
 	kind := "pair"
 	switch {
 	case s.Misnamed:
@@ -59,8 +59,8 @@ func (s adviceSubject) SuggestNames() string {
 	return "did you mean " + strings.Join(s.Similar, " or ") + "? If not, see witnessctl " + kind + " list"
 }
 
-// NoLeaderHint explains what still works while the witness has no leader.
-func (s adviceSubject) NoLeaderHint() string {
+// noLeaderHint explains what still works while the witness has no leader.
+func (s errorSubject) noLeaderHint() string {
 	if s.Cluster != "" {
 		return "until then no vote can move; cluster list, cluster show and events work with --stale"
 	}
@@ -68,15 +68,15 @@ func (s adviceSubject) NoLeaderHint() string {
 		"pair list, pair show and events work with --stale"
 }
 
-// DefaultRemedy names a command with more information.
-func (s adviceSubject) DefaultRemedy() string {
+// defaultRemedy names a command with more information.
+func (s errorSubject) defaultRemedy() string {
 	if s.Pair == "" {
 		return "see witnessctl status and witnessctl events"
 	}
 	return "see witnessctl pair explain " + s.Pair
 }
 
-func clusterAdvice(reason, cluster string) string {
+func clusterRemedy(reason, cluster string) string {
 	switch reason {
 	case "UNKNOWN_CLUSTER", "UNKNOWN_PAIR":
 		return "see witnessctl cluster list"
@@ -89,7 +89,7 @@ func clusterAdvice(reason, cluster string) string {
 	}
 }
 
-func nodeAdvice(reason string) string {
+func nodeRemedy(reason string) string {
 	switch reason {
 	case "NODE_UNREACHABLE":
 		return "start it with an empty data directory, and check --raft and --api from the other nodes; " +
@@ -101,8 +101,8 @@ func nodeAdvice(reason string) string {
 	}
 }
 
-// pairAdvice returns the remedy for a reason code, or "" if there is none.
-func pairAdvice(reason, pair string) string {
+// pairRemedy returns the remedy for a reason code, or "" if there is none.
+func pairRemedy(reason, pair string) string {
 	explain := "see witnessctl pair explain " + pair
 	switch reason {
 	case "UNKNOWN_PAIR":

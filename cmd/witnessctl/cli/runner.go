@@ -76,7 +76,7 @@ type commandFunc func(ctx context.Context, args []string) error
 // commandError wraps an error from a command's body. Any other error comes from cobra and is a usage error.
 type commandError struct {
 	what  string
-	about adviceSubject
+	about errorSubject
 	err   error
 }
 
@@ -103,7 +103,7 @@ func (r *runner) runE(do commandFunc) func(*cobra.Command, []string) error {
 }
 
 // findSubject returns the target of a command that has failed, with similar names if it does not exist.
-func (r *runner) findSubject(cmd *cobra.Command, args []string, err error) (s adviceSubject) {
+func (r *runner) findSubject(cmd *cobra.Command, args []string, err error) (s errorSubject) {
 	switch parent := cmd.Parent(); {
 	case parent == nil:
 	case (parent.Name() == "pair" || parent.Name() == "replica") && len(args) > 0:
@@ -142,7 +142,7 @@ func (r *runner) apiClient() (*client.Client, error) {
 	}
 	nodes, err := client.New(client.Config{
 		Endpoints: s.Endpoints, Dial: r.dial, Credentials: who, UserAgent: program,
-		OnRetry: func(a client.Attempt) { r.progress.PrintNote(retryRemedy(a)) },
+		OnRetry: func(a client.Attempt) { r.progress.printNote(retryRemedy(a)) },
 	})
 	if err != nil {
 		return nil, cmdline.UsageErrorf("%v", err)

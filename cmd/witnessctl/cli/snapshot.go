@@ -83,7 +83,7 @@ func (r *runner) writeBackup(ctx context.Context, name string, to []age.Recipien
 			err = errors.Join(err, f.Close(), os.Remove(f.Name()))
 		}
 	}()
-	draft := newBackupWriter(f, to)
+	draft := newSnapshotWriter(f, to)
 	received, err := r.downloadSnapshot(ctx, nodes, draft)
 	if err != nil {
 		return 0, err
@@ -91,7 +91,7 @@ func (r *runner) writeBackup(ctx context.Context, name string, to []age.Recipien
 	if received == 0 {
 		return 0, errors.New("the witness sent an empty snapshot")
 	}
-	if size, err = draft.FlushToDisk(); err != nil {
+	if size, err = draft.flushToDisk(); err != nil {
 		return 0, err
 	}
 	if err = f.Close(); err != nil {
@@ -104,7 +104,7 @@ func (r *runner) writeBackup(ctx context.Context, name string, to []age.Recipien
 }
 
 // downloadSnapshot receives the stream, and starts over if it has to switch nodes.
-func (r *runner) downloadSnapshot(ctx context.Context, nodes *client.Client, draft *backupWriter) (int64, error) {
+func (r *runner) downloadSnapshot(ctx context.Context, nodes *client.Client, draft *snapshotWriter) (int64, error) {
 	var size atomic.Int64
 	defer r.progress.Start(func() string { return fmt.Sprintf("%d bytes so far", size.Load()) })()
 	err := client.Watch(ctx, nodes,

@@ -68,20 +68,20 @@ func rejectWrongKeyType(where string, raw []byte) error {
 	return nil
 }
 
-// backupWriter writes a backup to its temporary file. With recipients, only ciphertext reaches the disk.
-type backupWriter struct {
+// snapshotWriter writes a backup to its temporary file. With recipients, only ciphertext reaches the disk.
+type snapshotWriter struct {
 	file       *os.File
 	recipients []age.Recipient
 	encryptor  io.WriteCloser // nil without encryption
 }
 
-// newBackupWriter returns a writer on which Reset must be called first.
-func newBackupWriter(file *os.File, recipients []age.Recipient) *backupWriter {
-	return &backupWriter{file: file, recipients: recipients}
+// newSnapshotWriter returns a writer on which Reset must be called first.
+func newSnapshotWriter(file *os.File, recipients []age.Recipient) *snapshotWriter {
+	return &snapshotWriter{file: file, recipients: recipients}
 }
 
 // Reset discards any partial download.
-func (d *backupWriter) Reset() error {
+func (d *snapshotWriter) Reset() error {
 	_, err := d.file.Seek(0, io.SeekStart)
 	if err = errors.Join(err, d.file.Truncate(0)); err != nil || len(d.recipients) == 0 {
 		return err
@@ -93,15 +93,15 @@ func (d *backupWriter) Reset() error {
 	return nil
 }
 
-func (d *backupWriter) Write(chunk []byte) (int, error) {
+func (d *snapshotWriter) Write(chunk []byte) (int, error) {
 	if d.encryptor != nil {
 		return d.encryptor.Write(chunk)
 	}
 	return d.file.Write(chunk)
 }
 
-// FlushToDisk completes and syncs the file, and returns its size.
-func (d *backupWriter) FlushToDisk() (int64, error) {
+// flushToDisk completes and syncs the file, and returns its size.
+func (d *snapshotWriter) flushToDisk() (int64, error) {
 	if d.encryptor != nil {
 		if err := d.encryptor.Close(); err != nil {
 			return 0, fmt.Errorf("encrypt the backup: %w", err)

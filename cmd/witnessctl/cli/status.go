@@ -49,7 +49,7 @@ With --stale it is 4 only if that node knows no leader.`,
 		}
 		clusters, err := r.listClusters(ctx, q.GetLocal())
 		if err != nil { // the exit code is only about the witness's quorum
-			r.progress.PrintNote("cannot list the corosync clusters: " + err.Error())
+			r.progress.printNote("cannot list the corosync clusters: " + err.Error())
 		}
 		return r.write(r.newView().ClusterCounts(clusters))
 	})
@@ -65,7 +65,7 @@ func (r *runner) listCurrentPairs(ctx context.Context, s *witnessv1.GetStatusRes
 	}
 	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
 	if err != nil {
-		r.progress.PrintNote("cannot list the pairs, so their state is unknown: " + describeRPCError(err))
+		r.progress.printNote("cannot list the pairs, so their state is unknown: " + describeRPCError(err))
 	}
 	view.SetAsOf(a.GetPairs(), a.GetAsOf())
 	return a.GetPairs()
@@ -134,7 +134,7 @@ func noLeaderAdvice(a *witnessv1.GetStatusResponse) string {
 		check = "check witnessd on " + strings.Join(down, " and ") + ", and the network between the nodes"
 	}
 	return check + "; if most nodes have permanently lost their data or changed their addresses, use witnessd " +
-		"recover (docs/on-call/lost-quorum.md); " + adviceSubject{}.NoLeaderHint()
+		"recover (docs/on-call/lost-quorum.md); " + errorSubject{}.noLeaderHint()
 }
 
 // findLeaderStatus queries the other nodes, in case the first is cut off from the leader. alone is set if the result

@@ -66,7 +66,7 @@ sets up the quorum device. The host stays in the cluster if the token expires or
 				return err
 			}
 		}
-		r.progress.PrintNote(fmt.Sprintf("token %s for host %s, until %s", a.GetKept().GetId(), a.GetKept().GetHost(),
+		r.progress.printNote(fmt.Sprintf("token %s for host %s, until %s", a.GetKept().GetId(), a.GetKept().GetHost(),
 			a.GetKept().GetExpires().AsTime().In(r.zone).Format(time.DateTime)))
 		return r.printResponse(a, func(view.View) string { return a.GetToken() + "\n" })
 	})

@@ -43,14 +43,7 @@ func (v View) ClusterCounts(clusters []Cluster) string {
 	for i, c := range clusters {
 		states[i] = c.Summary
 	}
-	return v.renderParagraph(countClusters(len(clusters))+": "+countStates(states), "", table.Plain)
-}
-
-func countClusters(n int) string {
-	if n == 1 {
-		return "1 cluster"
-	}
-	return fmt.Sprintf("%d clusters", n)
+	return v.renderParagraph(countOf(len(clusters), "cluster")+": "+countStates(states), "", table.Plain)
 }
 
 // ClusterRebootRisks is [RebootRisks] for the clusters that have a node on a lost host. It also returns a reminder for

@@ -217,11 +217,17 @@ func formatDistance(engine string, n uint64) string {
 		return formatBytes(n)
 	case engine != engineMariaDB:
 		return fmt.Sprintf("%d entries", n)
-	case n == 1:
-		return "1 transaction"
 	default:
-		return fmt.Sprintf("%d transactions", n)
+		return countOf(n, "transaction")
 	}
+}
+
+// countOf returns a number with a noun that has a regular plural, as in "1 pair" and "2 pairs".
+func countOf[N int | uint64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 func formatBytes(n uint64) string {

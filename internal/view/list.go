@@ -160,7 +160,7 @@ func (v View) countByState(pairs []*witnessv1.Pair) string {
 	for i, p := range pairs {
 		states[i] = listedState(p)
 	}
-	return countPairs(len(pairs)) + ": " + countStates(states)
+	return countOf(len(pairs), "pair") + ": " + countStates(states)
 }
 
 func countStates(states []State) string {
@@ -182,13 +182,6 @@ func countStates(states []State) string {
 		words[i] = fmt.Sprintf("%d %s", count[w], w)
 	}
 	return strings.Join(words, ", ")
-}
-
-func countPairs(pairs int) string {
-	if pairs == 1 {
-		return "1 pair"
-	}
-	return fmt.Sprintf("%d pairs", pairs)
 }
 
 // Line describes a pair in one line, for logs.

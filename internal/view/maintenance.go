@@ -52,7 +52,7 @@ func drainCost(pairs []*witnessv1.Pair) (text string) {
 	}
 	if len(released) > 0 {
 		text = fmt.Sprintf("; commits of %s no longer wait for it: no failover until you undrain it, or for one hour",
-			countPairs(len(released)))
+			countOf(len(released), "pair"))
 	}
 	if len(synchronous) > 0 {
 		text += fmt.Sprintf("; while it is down, %s cannot fail over; a hard power-off may stall commits for the mirror "+

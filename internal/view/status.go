@@ -63,7 +63,7 @@ func Log(s *witnessv1.GetStatusResponse) string {
 		generation = fmt.Sprintf("restored, generation %d", s.GetGeneration())
 	}
 	return fmt.Sprintf("%s, Raft log applied to %d of %d, %s",
-		countPairs(int(s.GetPairs())), s.GetAppliedIndex(), s.GetCommitIndex(),
+		countOf(int(s.GetPairs()), "pair"), s.GetAppliedIndex(), s.GetCommitIndex(),
 		generation)
 }
 

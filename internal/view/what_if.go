@@ -19,10 +19,10 @@ func Unserved(p *witnessv1.Prediction) bool { return p.GetFate() < witnessv1.Fat
 func (v View) WhatIf(m *witnessv1.ListPredictionsResponse) string {
 	var parts []string
 	if list := m.GetPairs(); len(list) > 0 {
-		parts = append(parts, v.renderPredictions(list, predictionTerms{"PAIR", "PRIMARY", countPairs, fateText}))
+		parts = append(parts, v.renderPredictions(list, predictionTerms{"PAIR", "PRIMARY", "pair", fateText}))
 	}
 	if list := m.GetClusters(); len(list) > 0 {
-		parts = append(parts, v.renderPredictions(list, predictionTerms{"CLUSTER", "NODE", countClusters, clusterFateText}))
+		parts = append(parts, v.renderPredictions(list, predictionTerms{"CLUSTER", "NODE", "cluster", clusterFateText}))
 	}
 	return v.renderHeader(m.GetAsOf()) + "\n" + v.renderLost(m) +
 		cmp.Or(strings.Join(parts, "\n"), v.countByState(nil)+"\n")
@@ -31,7 +31,7 @@ func (v View) WhatIf(m *witnessv1.ListPredictionsResponse) string {
 // predictionTerms are the words in which the predictions for pairs and for clusters differ.
 type predictionTerms struct {
 	nameTitle, hostTitle string
-	count                func(int) string
+	noun                 string
 	fate                 func(witnessv1.Fate, int) string
 }
 
@@ -68,7 +68,7 @@ func (v View) renderPredictions(list []*witnessv1.Prediction, terms predictionTe
 			words[i] += fmt.Sprintf(" (%d of them not shown)", more)
 		}
 	}
-	return text + v.renderParagraph(terms.count(len(list))+": "+strings.Join(words, ", "), "", table.Plain)
+	return text + v.renderParagraph(countOf(len(list), terms.noun)+": "+strings.Join(words, ", "), "", table.Plain)
 }
 
 func predictionStyle(p *witnessv1.Prediction) table.Style {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/witnessd/witnessd/internal/oldtext"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -44,8 +44,8 @@ func endsIncident(e *Event) bool {
 		return e.Asked.Request != "" // it corrects a cost
 	case pair.FactProcedureDone, pair.FactProcedureFailed:
 		kinds := []pair.ProcedureKind{pair.KindFailover, pair.KindForced, pair.KindForcedReplica, pair.KindSiteFailover}
-		kind := cmp.Or(e.Fact.ProcedureKind, pair.ProcedureKind(oldtext.ProcedureKind(string(e.Fact.Kind), e.Fact.Cause)))
-		return slices.Contains(kinds, kind)
+		named := pair.ProcedureKind(protocol.StoredProcedureKind(string(e.Fact.Kind), e.Fact.Cause))
+		return slices.Contains(kinds, cmp.Or(e.Fact.ProcedureKind, named))
 	default:
 		return false
 	}

@@ -18,7 +18,7 @@ var foreignWords = []string{
 }
 
 // removedWords are no longer in the product. Only the changelog may cite them.
-var removedWords = []string{"fence_level_chosen", "--addresses", "would_found_second_witness"}
+var removedWords = []string{"fence_level_chosen", "--addresses", "would_found_second_witness", "--partner-is-off"}
 
 func TestCitations(t *testing.T) {
 	x := buildIndex(t)

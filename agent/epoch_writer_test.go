@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 func TestEpochWriterOnASlowDisk(t *testing.T) {
@@ -16,7 +17,7 @@ func TestEpochWriterOnASlowDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var background sync.WaitGroup
 		defer background.Wait()
-		var disk []lease.Revision
+		var disk []protocol.Revision
 		var failure error
 		changed := make(chan struct{}, 3)
 		w := epochWriter{spawn: background.Go, changed: func() { changed <- struct{}{} }, write: func(f lease.File) error {
@@ -24,7 +25,7 @@ func TestEpochWriterOnASlowDisk(t *testing.T) {
 			disk = append(disk, f.Revision)
 			return failure
 		}}
-		file := func(r lease.Revision) lease.File { return lease.File{Revision: r} }
+		file := func(r protocol.Revision) lease.File { return lease.File{Revision: r} }
 
 		began := time.Now()
 		first := w.saveAhead(file(1))
@@ -36,7 +37,7 @@ func TestEpochWriterOnASlowDisk(t *testing.T) {
 			t.Fatal("the saved file did not count")
 		}
 		w.saveAhead(file(2))
-		if err := w.save(file(3)); err != nil || !slices.Equal(disk, []lease.Revision{1, 2, 3}) {
+		if err := w.save(file(3)); err != nil || !slices.Equal(disk, []protocol.Revision{1, 2, 3}) {
 			t.Fatalf("wrote %v: %v", disk, err)
 		}
 		failure = errors.New("I/O error")

@@ -61,10 +61,10 @@ func (a *Agent) reportInstanceStatus(i *instance, now lease.Instant) agentfile.S
 	}
 	report := i.state.Report(now)
 	s.Role = agentfile.StatusMirror
-	s.Partner = report.Primary
+	s.Partner = report.EpochPrimary
 	s.Replicating = st.Following && e.Running
 	switch {
-	case report.Primary == a.config.Host:
+	case report.EpochPrimary == a.config.Host:
 		s.Role = agentfile.StatusPrimary
 		s.Partner = st.Peer.Host
 		s.Replicating = e.MirrorAttached

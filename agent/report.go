@@ -8,6 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
@@ -20,7 +21,7 @@ func (a *Agent) buildReports(now lease.Instant) []link.PairReport {
 		r := a.buildReport(i, now)
 		reports = append(reports, r)
 		for _, other := range i.others {
-			r.Report = lease.Report{Pair: other, Engine: r.Engine}
+			r.Report = lease.Report{Pair: other, Engine: r.Engine, HostState: r.HostState}
 			r.OtherRight = i.state.OtherRight(now)
 			r.Complaint = "instance " + i.name + " belongs to pair " + i.state.File.Name + " already; remove that pair first"
 			reports = append(reports, r)
@@ -49,13 +50,15 @@ func (a *Agent) buildReport(i *instance, now lease.Instant) link.PairReport {
 	i.routes.AddToReport(&r)
 	i.operations.AddToReport(&r, s.File.Pair)
 	if i.managed {
+		host := r.HostState
 		r.Report = s.Report(now)
+		r.HostState = host
 		r.Task = cmp.Or(i.operations.TaskResult(), r.Task)
-		if r.Request == lease.RequestArm && !i.mayArm() {
-			r.Request = lease.RequestNone // retried with the next heartbeat
+		if r.Request == protocol.RequestArm && !i.mayArm() {
+			r.Request = protocol.RequestNone // retried with the next heartbeat
 		}
-		if r.SiteRequest == lease.SiteRequestArm && !i.mayArm() {
-			r.SiteRequest = lease.SiteRequestNone
+		if r.SiteRequest == protocol.SiteRequestArm && !i.mayArm() {
+			r.SiteRequest = protocol.SiteRequestNone
 		}
 		if s.IsReplica() {
 			r.Lag = i.health.MeasureLag(&s.File, &r.Engine, i.routes.Partner().ServedAt, now)
@@ -82,8 +85,8 @@ func sameState(a, b link.PairReport) bool {
 	if !a.SameState(&b.Report) || a.Pair != b.Pair || len(b.Hooks) > 0 || summarizeReplica(&a) != summarizeReplica(&b) {
 		return false
 	}
-	a.Report = lease.Report{}
-	b.Report = lease.Report{}
+	a.Report = lease.Report{HostState: a.HostState}
+	b.Report = lease.Report{HostState: b.HostState}
 	a.Lag = b.Lag
 	a.Delays = b.Delays
 	a.GateSessions = b.GateSessions // the next scheduled report is soon enough
@@ -94,7 +97,7 @@ func sameState(a, b link.PairReport) bool {
 // early report, because the figures themselves change all the time.
 type replicaState struct {
 	lagKnown, positionKnown, near, contact bool
-	followed                               lease.Epoch
+	followed                               protocol.Epoch
 	maxReplicas                            int
 }
 
@@ -102,7 +105,7 @@ func summarizeReplica(r *link.PairReport) replicaState {
 	return replicaState{
 		lagKnown: r.Lag.Replayed > 0, positionKnown: r.PrimaryPosition > 0,
 		near:     timing.IsCaughtUp(r.Engine.Position, r.PrimaryPosition, r.Lag.Replayed),
-		contact:  r.Lag.Contact > 0 && r.Lag.Contact <= r.Longest,
+		contact:  r.Lag.Contact > 0 && r.Lag.Contact <= r.LongestLease,
 		followed: r.Followed, maxReplicas: r.Engine.MaxReplicas,
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
@@ -66,8 +67,8 @@ func TestOnlySicknessCausesAnEarlyReport(t *testing.T) {
 func TestLagIsReportedEarlyOnlyAtALimit(t *testing.T) {
 	report := func(behind uint64, replayed, contact time.Duration) link.PairReport {
 		return link.PairReport{
-			Report: lease.Report{PrimaryPosition: behind, Longest: 3 * time.Second},
-			Lag:    link.ReplicaLag{Replayed: replayed, Missing: replayed, Contact: contact},
+			PrimaryPosition: behind, LongestLease: 3 * time.Second,
+			Lag: protocol.ReplicaLag{Replayed: replayed, Missing: replayed, Contact: contact},
 		}
 	}
 	before := report(1, 1, 1)

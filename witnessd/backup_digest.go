@@ -4,6 +4,7 @@ import (
 	"hash/maphash"
 	"iter"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -22,7 +23,7 @@ func restoreDigest(seed maphash.Seed, pairs iter.Seq[pair.Record], clusters []cl
 		id         pair.ID
 		stage      pair.Stage
 		generation uint64
-		epochJumps pair.Epoch
+		epochJumps protocol.Epoch
 	}
 	type hostKey struct {
 		of       pair.ID

@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -210,7 +211,7 @@ func TestRestoreDigest(t *testing.T) {
 		"break glass":     func(_ *state, r *pair.Record) { r.Epoch += 1_000_001 },
 		"host given up":   func(_ *state, r *pair.Record) { r.Epoch += 100_001 },
 		"other stage":     func(_ *state, r *pair.Record) { r.Stage = pair.StageRestored },
-		"new generation":  func(_ *state, r *pair.Record) { r.Revision = pair.NewRevision(1) },
+		"new generation":  func(_ *state, r *pair.Record) { r.Revision = protocol.NewRevision(1) },
 		"cluster node":    func(s *state, _ *pair.Record) { s.clusters[0].Nodes[1].Host = "y" },
 		"removed cluster": func(s *state, _ *pair.Record) { s.clusters = nil },
 	} {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -69,7 +70,7 @@ func TestRecordWritesOneLineAndCounts(t *testing.T) {
 		},
 		{
 			pair.Fact{
-				Kind: pair.FactPromoted, PairName: "sales", Revision: pair.NewRevision(2) + 5, Epoch: 4, Host: "a",
+				Kind: pair.FactPromoted, PairName: "sales", Revision: protocol.NewRevision(2) + 5, Epoch: 4, Host: "a",
 				Cause: "switchover", By: "ann",
 			},
 			`level=INFO msg="pair event" pair=sales epoch=4 revision=2.5 kind=PROMOTED cause=switchover host=a by=ann`,

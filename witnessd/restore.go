@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/sys/clock"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/ledger"
-	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // Restored describes the result of Restore.
@@ -88,9 +88,9 @@ func restoreEntry(backup *ledger.Ledger, generation uint64, now time.Time) ([]by
 		}
 		generation = ledger.NextGeneration(backup.Generation(), now)
 	}
-	if generation <= backup.Generation() || generation > pair.MaximumGeneration {
+	if generation <= backup.Generation() || generation > protocol.MaximumGeneration {
 		return nil, fmt.Errorf("generation %d is out of range: use %d to %d", generation, backup.Generation()+1,
-			uint64(pair.MaximumGeneration))
+			uint64(protocol.MaximumGeneration))
 	}
 	return ledger.EncodeRestore(generation, now.UnixMilli()), nil
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
-	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // replayLag measures a mirror's or a replica's lag in time, without comparing clocks. It notes when the primary was at
@@ -105,14 +105,14 @@ func (m *Monitor) ReplayedUntil(f *lease.File, e *lease.Observation, following b
 }
 
 // MeasureLag returns a replica's lag for its report. servedAt is when the primary last reported that it serves.
-func (m *Monitor) MeasureLag(f *lease.File, e *lease.Observation, servedAt, now lease.Instant) link.ReplicaLag {
+func (m *Monitor) MeasureLag(f *lease.File, e *lease.Observation, servedAt, now lease.Instant) protocol.ReplicaLag {
 	age := func(t lease.Instant) time.Duration {
 		if t == 0 {
 			return 0
 		}
 		return max(1, now.Sub(t))
 	}
-	return link.ReplicaLag{
+	return protocol.ReplicaLag{
 		Replayed: age(m.ReplayedUntil(f, e, e.Following)), Missing: age(m.replay.findMissing(e)), Contact: age(servedAt),
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 const (
@@ -19,7 +20,7 @@ func defaultTiming() lease.Timing {
 }
 
 // fileOf returns the epoch file of host a or b for the given epoch and primary.
-func fileOf(self string, epoch lease.Epoch, primary string) lease.File {
+func fileOf(self string, epoch protocol.Epoch, primary string) lease.File {
 	f := lease.File{Pair: "p1", Name: "sales", Epoch: epoch, Primary: primary, Mirror: partnerOf(primary), Revision: 10,
 		Longest: testLease, Timing: defaultTiming(), Peer: lease.Peer{Host: partnerOf(self), ServiceAddress: "db", LinkAddress: "link"}}
 	if epoch == 0 {
@@ -230,7 +231,7 @@ func armablePrimary(t *testing.T) *agent {
 		if a.observeEngine(mirrorAttached); a.do.Op == lease.OpHold {
 			a.finishOp()
 		}
-		if a.report().Request == lease.RequestArm {
+		if a.report().Request == protocol.RequestArm {
 			return a.resetBase()
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // loginRefused marks a running database as rejecting its agent's login.
@@ -43,11 +44,11 @@ func TestRefusedKeepsTheRight(t *testing.T) {
 	before := len(a.dos)
 	a.runFor(time.Minute, partnerReplicates)
 	a.wantServing(true)
-	if len(a.dos) != before || a.fences != 0 || a.report().Request != lease.RequestNone {
+	if len(a.dos) != before || a.fences != 0 || a.report().Request != protocol.RequestNone {
 		t.Fatalf("operations %v, fenced %d times, asks %v", a.dos[before:], a.fences, a.report().Request)
 	}
 	a.runFor(3*time.Second, nil)
-	if a.report().Request != lease.RequestExpose {
+	if a.report().Request != protocol.RequestExpose {
 		t.Fatalf("the mirror is lost, and it asks %v", a.report().Request)
 	}
 	exposed := func(s *lease.WitnessResponse) { s.Right, s.Revision = lease.RightSole, 11 }

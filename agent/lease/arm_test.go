@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // TestExposeBeforeArmAfter checks rule R8 from the primary's side.
@@ -16,11 +17,11 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 			a.at(at)
 			a.observeEngine()
 			a.witnessResponds()
-			if at < 2*time.Second && a.report().Request != lease.RequestNone {
+			if at < 2*time.Second && a.report().Request != protocol.RequestNone {
 				t.Fatalf("asks for %v after %v", a.report().Request, at)
 			}
 		}
-		if r := a.report(); r.Request != lease.RequestExpose || r.RequestRevision != a.disk.Revision || r.RequestCause == "" {
+		if r := a.report(); r.Request != protocol.RequestExpose || r.RequestRevision != a.disk.Revision || r.RequestCause == "" {
 			t.Fatalf("report %+v", r)
 		}
 		a.at(2100 * ms)
@@ -43,7 +44,7 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 		a.observeEngine()
 		a.at(2200 * ms)
 		a.observeEngine()
-		if a.report().Request != lease.RequestNone {
+		if a.report().Request != protocol.RequestNone {
 			t.Errorf("asks for %v", a.report().Request)
 		}
 	})
@@ -55,17 +56,17 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 			a.observeEngine(func(e *lease.Observation) { e.Position += 10 })
 			a.witnessResponds()
 		}
-		if a.report().Request != lease.RequestExpose {
+		if a.report().Request != protocol.RequestExpose {
 			t.Errorf("asks for %v", a.report().Request)
 		}
 	})
 	t.Run("new primary exposes as soon as it is up, without a mirror timeout", func(t *testing.T) {
 		a := startPromotion(t)
-		if a.report().Request != lease.RequestNone {
+		if a.report().Request != protocol.RequestNone {
 			t.Fatal("asks before it is up: the old primary could not take over again")
 		}
 		a.finishOp()
-		if r := a.report(); r.Request != lease.RequestExpose || a.engine.Commits != lease.CommitsHeld {
+		if r := a.report(); r.Request != protocol.RequestExpose || a.engine.Commits != lease.CommitsHeld {
 			t.Errorf("report %+v", r)
 		}
 	})
@@ -75,10 +76,10 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 		a.observeEngine(mirrorAttached)
 		a.finishOp() // hold
 		a.observeEngine()
-		if r := a.report(); r.Request != lease.RequestNone {
+		if r := a.report(); r.Request != protocol.RequestNone {
 			t.Fatalf("with its mirror, it reports %+v", r)
 		}
-		if a.observeEngine(mirrorDetached); a.report().Request != lease.RequestNone {
+		if a.observeEngine(mirrorDetached); a.report().Request != protocol.RequestNone {
 			t.Errorf("asks for %v at once", a.report().Request)
 		}
 	})
@@ -100,7 +101,7 @@ func TestArm(t *testing.T) {
 	t.Run("from the instant it asks it is leased, the fence included", func(t *testing.T) {
 		a := armablePrimary(t)
 		r := a.report()
-		if r.Request != lease.RequestArm || r.RequestRevision != a.disk.Revision {
+		if r.Request != protocol.RequestArm || r.RequestRevision != a.disk.Revision {
 			t.Fatalf("report %+v", r)
 		}
 		if a.fence.Endless || a.fence.Until == 0 {
@@ -130,7 +131,7 @@ func TestArm(t *testing.T) {
 		a := armablePrimary(t)
 		a.at(100 * ms)
 		a.witnessResponds(withSoleRight, nextRevision)
-		if !a.fence.Endless && a.report().Request != lease.RequestArm { // it may ask again at once
+		if !a.fence.Endless && a.report().Request != protocol.RequestArm { // it may ask again at once
 			t.Errorf("fence %+v, asks for %v", a.fence, a.report().Request)
 		}
 	})
@@ -141,7 +142,7 @@ func TestArm(t *testing.T) {
 			a.observeEngine(mirrorDetached)
 			a.witnessResponds(withSoleRight)
 		}
-		if a.report().Request != lease.RequestExpose || a.engine.Commits != lease.CommitsHeld || a.do.Op != lease.OpNone {
+		if a.report().Request != protocol.RequestExpose || a.engine.Commits != lease.CommitsHeld || a.do.Op != lease.OpNone {
 			t.Errorf("asks for %v, operations %v", a.report().Request, a.dos)
 		}
 	})
@@ -180,7 +181,7 @@ func TestArm(t *testing.T) {
 					s.Lease = 0
 				}
 			})
-			if r := a.report(); r.Request == lease.RequestArm {
+			if r := a.report(); r.Request == protocol.RequestArm {
 				t.Errorf("asks to arm: %+v", r)
 			}
 		})
@@ -206,14 +207,14 @@ func TestArm(t *testing.T) {
 		a.step(lease.EngineObserved{Engine: early})
 		a.step(lease.EngineDone{Op: lease.OpHold, ID: do.ID, Engine: late})
 		a.step(lease.EngineObserved{Engine: early})
-		if a.report().Request == lease.RequestArm {
+		if a.report().Request == protocol.RequestArm {
 			t.Error("asks to arm with 100 of 200 confirmed")
 		}
 		late.Began, late.MirrorFlushed = a.now.Add(ms), 200
 		a.now = a.now.Add(ms)
 		a.witnessResponds(withSoleRight)
 		a.step(lease.EngineObserved{Engine: late})
-		if a.report().Request != lease.RequestArm {
+		if a.report().Request != protocol.RequestArm {
 			t.Error("does not ask to arm")
 		}
 	})
@@ -235,7 +236,7 @@ func TestArm(t *testing.T) {
 		a.observeEngine(mirrorAttached)
 		a.witnessResponds(withSoleRight, nextRevision)
 		a.observeEngine(mirrorAttached)
-		if a.report().Request == lease.RequestArm {
+		if a.report().Request == protocol.RequestArm {
 			t.Error("asks to arm while commits are being released")
 		}
 	})
@@ -251,7 +252,7 @@ func TestArm(t *testing.T) {
 		a.witnessResponds(withSoleRight)
 		a.at(200 * ms)
 		a.observeEngine(mirrorAttached)
-		if a.report().Request == lease.RequestArm {
+		if a.report().Request == protocol.RequestArm {
 			t.Error("asks to arm")
 		}
 	})
@@ -288,7 +289,7 @@ func TestNewStartDoesNotBelieveSole(t *testing.T) {
 			if _, _, ok := a.s.ServeUntil(a.now); ok != test.want {
 				t.Errorf("serves alone: %t, want %t", ok, test.want)
 			}
-			if !test.want && a.report().Request != lease.RequestExpose && test.name != "the file's revision, after an older "+
+			if !test.want && a.report().Request != protocol.RequestExpose && test.name != "the file's revision, after an older "+
 				"first answer" {
 				t.Errorf("asks for %v", a.report().Request)
 			}
@@ -302,7 +303,7 @@ func TestUnmanage(t *testing.T) {
 	t.Run("leased: exposes, releases commits, stops managing", func(t *testing.T) {
 		a := leasedPrimary(t)
 		a.witnessResponds(withOrder(lease.OrderUnmanage))
-		if a.report().Request != lease.RequestExpose || a.report().Unmanaged {
+		if a.report().Request != protocol.RequestExpose || a.report().Unmanaged {
 			t.Fatalf("report %+v", a.report())
 		}
 		keep := func(s *lease.WitnessResponse) { s.Ask, s.AskEpoch = lease.OrderUnmanage, 1 }

@@ -1,6 +1,10 @@
 package lease
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/protocol"
+)
 
 // syncProof tracks the proof that rule R8 requires before arming. First commits are observed to wait for the
 // mirror, then a baseline position is read, and then the mirror is observed to have flushed up to that position.
@@ -90,61 +94,62 @@ func (s *State) handleObservation(e Observation, now Instant) {
 func (s *State) updateRequest(now Instant, o *out) {
 	former := s.epoch.request
 	s.epoch.request = s.chooseRequest(now)
-	if s.epoch.request != RequestArm || s.armSent >= s.File.Revision {
+	if s.epoch.request != protocol.RequestArm || s.armSent >= s.File.Revision {
 		return
 	}
 	// The host must behave as leased from the moment it requests arming. That includes the fence, so updateFence
 	// runs after this and before anything is sent.
 	s.armSent = s.File.Revision
-	if former != RequestArm {
+	if former != protocol.RequestArm {
 		o.note(false, "mirror is synchronized; requesting to arm at revision %v", s.File.Revision)
 	}
 }
 
-func (s *State) chooseRequest(now Instant) Request {
+func (s *State) chooseRequest(now Instant) protocol.Request {
 	if !s.isPrimary() || s.epoch.release.begun || !s.haveRecord {
-		return RequestNone
+		return protocol.RequestNone
 	}
 	switch {
 	case s.epoch.order == OrderUnmanage && !s.trustedSole():
 		s.epoch.requestWhy = "the pair is being removed"
-		return RequestExpose
+		return protocol.RequestExpose
 	case s.trustedSole():
 		s.epoch.exposeNow = false
 		if s.mayArm(now) {
-			return RequestArm
+			return protocol.RequestArm
 		}
-		return RequestNone
+		return protocol.RequestNone
 	case s.mirrorLeaves(now) != "" && s.isServing(now):
 		s.epoch.requestWhy = s.File.Mirror + s.mirrorLeaves(now)
-		return RequestExpose
+		return protocol.RequestExpose
 	case s.explainKnownLoss() != "" && s.isServing(now):
 		s.epoch.requestWhy = s.explainKnownLoss()
-		return RequestExpose
+		return protocol.RequestExpose
 	case s.engine.Unfenced && s.isServing(now):
 		s.epoch.requestWhy = s.Self + " has no sufficient fence"
-		return RequestExpose
-	case s.epoch.right == RightSole && s.armSent >= s.File.Revision && s.epoch.request == RequestArm && !s.mirrorLost():
-		return RequestArm // sent, not answered yet
+		return protocol.RequestExpose
+	case s.epoch.right == RightSole && s.armSent >= s.File.Revision && s.epoch.request == protocol.RequestArm &&
+		!s.mirrorLost():
+		return protocol.RequestArm // sent, not answered yet
 	case s.epoch.right == RightSole:
 		s.epoch.requestWhy = "agent restarted and cannot know whether it had requested to arm"
-		return RequestExpose
+		return protocol.RequestExpose
 	case s.epoch.exposeNow && !s.epoch.proof.synced && s.isPrepared():
 		// Wait until the database is up. If this host died after exposing, the old primary could not take over
 		// again.
 		s.epoch.requestWhy = fmt.Sprintf("new primary of epoch %d has no mirror yet", s.File.Epoch)
-		return RequestExpose
+		return protocol.RequestExpose
 	case s.engine.Role == RolePrimary && s.engine.LossBound > 0 && s.epoch.proof.run == s.engine.Run &&
 		s.engine.Commits == CommitsAlone:
 		// The engine did not wait for the record. The sooner the record is sole, the fewer commits a failover can
 		// lose.
 		s.epoch.requestWhy = "the engine switched to asynchronous replication by itself"
-		return RequestExpose
+		return protocol.RequestExpose
 	case s.engine.Role == RolePrimary && s.mirrorLost():
 		s.epoch.requestWhy = s.explainMirrorLoss()
-		return RequestExpose
+		return protocol.RequestExpose
 	}
-	return RequestNone
+	return protocol.RequestNone
 }
 
 // mayArm reports whether the primary may request arming. The syncProof must be complete, and the host must hold a

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
@@ -56,7 +57,7 @@ func newDataState(f DataFile) dataState {
 }
 
 // mergeMarks takes the marks of a message. A sender whose epoch this host has not entered may be overruled yet.
-func (s *State) mergeMarks(m lineage.Marks, sender Epoch, o *out) {
+func (s *State) mergeMarks(m lineage.Marks, sender protocol.Epoch, o *out) {
 	if sender > s.File.Epoch {
 		return
 	}
@@ -68,7 +69,7 @@ func (s *State) mergeMarks(m lineage.Marks, sender Epoch, o *out) {
 		*f = DataFile{Since: d.marks.Since, Former: valid, LossAccepted: d.marks.Since > 1 && s.File.Primary != s.Self}
 		*d = dataState{marks: d.marks, timeline: d.timeline, continuity: d.continuity}
 		if f.LossAccepted { // even the same primary may have other data now, so this copy must be compared again
-			s.File.Followed = min(s.File.Followed, Epoch(f.Since-1))
+			s.File.Followed = min(s.File.Followed, protocol.Epoch(f.Since-1))
 		}
 		s.saveFile(o)
 	}
@@ -103,7 +104,7 @@ func (s *State) addDataToEarlierSaves(o *out) {
 
 // leaveEpochData drops what held only for the epoch that ends. If another host was the primary, a standby may be ahead
 // of the pair with commits that were never acknowledged.
-func (s *State) leaveEpochData(epoch Epoch, primary string) {
+func (s *State) leaveEpochData(epoch protocol.Epoch, primary string) {
 	f := &s.File
 	f.Data.Keeps = f.Data.Keeps && primary != s.Self
 	if !f.Data.Keeps && (primary != f.Primary || (f.Hosts != nil && epoch > f.Epoch+1)) {

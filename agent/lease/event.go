@@ -17,8 +17,8 @@ type WitnessResponse struct {
 	Sent     Instant // when the request was sent; the lease counts from here (rule R1)
 	Term     uint64
 	Forming  bool
-	Revision Revision
-	Epoch    Epoch
+	Revision protocol.Revision
+	Epoch    protocol.Epoch
 	Primary  string
 	Mirror   string
 	Right    Right
@@ -26,13 +26,13 @@ type WitnessResponse struct {
 	Automatic bool
 	Timing    Timing
 	Longest   time.Duration
-	Ask       Order // the running procedure's order to the primary
-	AskEpoch  Epoch // the epoch that the procedure ends
+	Ask       Order          // the running procedure's order to the primary
+	AskEpoch  protocol.Epoch // the epoch that the procedure ends
 	Peer      Peer
 	Name      string
 	Lease     time.Duration // granted for Epoch; 0: none
 	Refused   string
-	Released  Epoch // highest epoch that the witness knows to be released
+	Released  protocol.Epoch // highest epoch that the witness knows to be released
 	// Restart is the run of this host's database that a restart procedure wants stopped; empty: none.
 	Restart string
 	// MirrorDrained asks the primary to release commits and not to arm: the mirror's host may be switched off.
@@ -61,14 +61,14 @@ type WitnessResponse struct {
 // [State.NextRevision].
 type WitnessLease struct {
 	Sent  Instant
-	Epoch Epoch
+	Epoch protocol.Epoch
 	Lease time.Duration
 	// Challenge is echoed at once, or a primary whose state disk is full could not overrule a break glass (rule R18).
 	Challenge uint64
 	// Right, Ask and AskEpoch serve only to stop a primary whose disk is sick, which may never finish the save.
 	Right    Right
 	Ask      Order
-	AskEpoch Epoch
+	AskEpoch protocol.Epoch
 }
 
 // Contested reports that the witness refuses this incarnation because another incarnation holds the host's name.
@@ -181,7 +181,7 @@ type Save struct{ File File }
 // Renew sets the deadline until which the fence admits clients. Endless means no deadline, because the right is
 // sole.
 type Renew struct {
-	Epoch   Epoch
+	Epoch   protocol.Epoch
 	Until   Instant
 	Endless bool
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // TestEngineThatExposesByItself: an engine that cannot hold commits is recorded as exposed at the first health
@@ -15,9 +16,9 @@ func TestEngineThatExposesByItself(t *testing.T) {
 		a.observeEngine(func(e *lease.Observation) { e.LossBound = bound })
 		a.at(200 * ms)
 		a.observeEngine(mirrorDetached, func(e *lease.Observation) { e.Commits, e.LossBound = lease.CommitsAlone, bound })
-		want := lease.RequestNone
+		want := protocol.RequestNone
 		if bound > 0 {
-			want = lease.RequestExpose
+			want = protocol.RequestExpose
 		}
 		if r := a.report(); r.Request != want {
 			t.Errorf("bound %v: asks for %v, want %v", bound, r.Request, want)
@@ -29,7 +30,7 @@ func TestEngineThatExposesByItself(t *testing.T) {
 		a.observeEngine(func(e *lease.Observation) {
 			e.Running, e.Role, e.Commits, e.LossBound = true, lease.RolePrimary, lease.CommitsAlone, 3*time.Second
 		})
-		if r := a.report(); r.Request != lease.RequestNone {
+		if r := a.report(); r.Request != protocol.RequestNone {
 			t.Errorf("asks for %v", r.Request)
 		}
 	})

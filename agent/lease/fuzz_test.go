@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // source turns fuzz input into choices. Once it is exhausted it picks the first option, which is always a valid
@@ -117,7 +118,7 @@ func (h *fuzzHost) playEvent(s *source) {
 func (h *fuzzHost) drawResponse(s *source, sent lease.Instant) lease.WitnessResponse {
 	length := choose(s, testLease, 0, ms, 365*24*time.Hour)
 	w := lease.WitnessResponse{
-		Sent: sent, Term: choose(s, uint64(1), 2, 1<<64-1), Revision: h.disk.Revision + choose(s, lease.Revision(0), 1, 2, 9),
+		Sent: sent, Term: choose(s, uint64(1), 2, 1<<64-1), Revision: h.disk.Revision + choose(s, protocol.Revision(0), 1, 2, 9),
 		Epoch: max(h.disk.Epoch, 1), Primary: "a", Mirror: "b", Right: choose(s, lease.RightLeased, lease.RightSole),
 		Automatic: true, Timing: defaultTiming(), Longest: testLease, Name: "sales", Lease: testLease,
 		Peer:     lease.Peer{Host: "b", ServiceAddress: "db", LinkAddress: "link"},
@@ -126,7 +127,7 @@ func (h *fuzzHost) drawResponse(s *source, sent lease.Instant) lease.WitnessResp
 	}
 	switch s.pick(10) {
 	case 1:
-		w.Epoch += choose(s, lease.Epoch(1), 2, 1<<63)
+		w.Epoch += choose(s, protocol.Epoch(1), 2, 1<<63)
 		w.Primary, w.Mirror = choose(s, "b", "a"), choose(s, "a", "b")
 	case 2:
 		w.Epoch, w.Revision = choose(s, w.Epoch, w.Epoch-1, 0), choose(s, 0, h.disk.Revision-1, w.Revision)
@@ -153,11 +154,11 @@ func (h *fuzzHost) drawMessage(s *source) lease.PartnerMessage {
 		Longest: testLease, AskLease: true, Lease: choose(s, testLease, 0, 365*24*time.Hour)}
 	switch s.pick(6) {
 	case 1:
-		r.Epoch, r.Primary = h.disk.Epoch+choose(s, lease.Epoch(1), 1<<63), choose(s, "a", "b", "c", "")
+		r.Epoch, r.Primary = h.disk.Epoch+choose(s, protocol.Epoch(1), 1<<63), choose(s, "a", "b", "c", "")
 	case 2:
 		r.Released, r.ReleasedEverything = choose(s, h.disk.Epoch, h.disk.Epoch+1), choose(s, true, false)
 	case 3:
-		r.ReleaseAsked, r.Revision = h.disk.Epoch, h.disk.Revision+choose(s, lease.Revision(1), 0, 1<<63)
+		r.ReleaseAsked, r.Revision = h.disk.Epoch, h.disk.Revision+choose(s, protocol.Revision(1), 0, 1<<63)
 	case 4:
 		r.Longest = choose(s, 365*24*time.Hour, 0)
 	case 5:
@@ -248,7 +249,7 @@ func (h *fuzzHost) checkInvariants(ev lease.Event, begun int) {
 		h.t.Fatalf("%+v: no right, and the fence has %+v at %v", ev, h.fence, h.now)
 	case r.Serving && !ok, r.AskLease && h.disk.Primary != "a", r.Promise < 0:
 		h.t.Fatalf("%+v: reports %+v", ev, r)
-	case r.Request == lease.RequestArm && h.fence.Endless:
+	case r.Request == protocol.RequestArm && h.fence.Endless:
 		h.t.Fatalf("%+v: asks to arm with an endless fence", ev)
 	}
 	h.s.Status(h.now)

@@ -163,7 +163,7 @@ func TestFormingLeavesTheDatabaseAlone(t *testing.T) {
 	}
 	a.witnessResponds(forming)
 	a.observeEngine()
-	if a.fences > 0 || len(a.dos) > 0 || !a.saved || !a.report().Known || a.report().Complaint != "" {
+	if a.fences > 0 || len(a.dos) > 0 || !a.saved || !a.report().FileKnown || a.report().Complaint != "" {
 		t.Errorf("fenced %d times, operations %v, saved %t, report %+v", a.fences, a.dos, a.saved, a.report())
 	}
 	// The pair begins. An agent that knew it while forming has promised nothing and armed nothing.

@@ -15,7 +15,7 @@ const FenceTime = 200 * time.Millisecond
 // Mark is the fence deadline that the agent's previous start left behind (rule R10). A database that is already
 // serving that epoch may keep serving until then.
 type Mark struct {
-	Epoch   Epoch
+	Epoch   protocol.Epoch
 	Until   Instant
 	Endless bool
 }
@@ -266,18 +266,18 @@ func (s *State) handleFenced(e Fenced, now Instant, o *out) {
 
 // witnessTrigger holds the state whose change triggers an immediate heartbeat to the witness.
 type witnessTrigger struct {
-	epoch, released, partnerOver Epoch
-	revision                     Revision
+	epoch, released, partnerOver protocol.Epoch
+	revision                     protocol.Revision
 	promised, serving, unmanaged bool
 	promotable, following        bool
 	shuttingDown, asksSwitchover bool
 	mirrorOptional, targetLost   bool
 	duplicate, lacksMark         bool
 	timeline                     uint64
-	request                      Request
+	request                      protocol.Request
 	complaint                    string
 	term                         uint64
-	siteRequest                  SiteRequest
+	siteRequest                  protocol.SiteRequest
 	sitePromised, commitsWait    bool
 	task                         protocol.TaskResult
 }
@@ -297,7 +297,7 @@ func (s *State) currentWitnessTrigger(now Instant) witnessTrigger {
 
 // partnerTrigger holds the state whose change triggers an immediate heartbeat to the partner.
 type partnerTrigger struct {
-	epoch, released, asked       Epoch
+	epoch, released, asked       protocol.Epoch
 	role                         Role
 	shuttingDown, mirrorOptional bool
 	replicasWait                 bool
@@ -312,7 +312,7 @@ func (s *State) currentPartnerTrigger(now Instant) partnerTrigger {
 }
 
 // releaseAsked returns the epoch that a forced failover wants released, to be relayed to the partner (rule R14).
-func (s *State) releaseAsked() Epoch {
+func (s *State) releaseAsked() protocol.Epoch {
 	if s.epoch.order.isForced() {
 		return s.epoch.orderEpoch
 	}

@@ -1,5 +1,7 @@
 package lease
 
+import "github.com/witnessd/witnessd/internal/protocol"
+
 // Rule R17: a right belongs to one incarnation of a host, which is one boot of one machine. A copy of a host's disk has
 // the host's name, certificate and epoch file, so nothing else tells the two machines apart.
 
@@ -67,7 +69,7 @@ func (s *State) checkIfCopy(e Contested, now Instant, o *out) {
 	}
 	s.File.Duplicate = true
 	s.epoch.release = release{}
-	s.epoch.request = RequestNone
+	s.epoch.request = protocol.RequestNone
 	s.saveFile(o)
 	o.note(true, "%s", DuplicateMessage)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 func warns(codes ...string) func(*lease.Observation) {
@@ -21,7 +22,7 @@ func TestKnownLossOutlastsFailedCheck(t *testing.T) {
 	a := armablePrimary(t)
 	a.observeEngine(warns("binlog_filter"))
 	a.observeEngine(warns("settings_unknown"))
-	if a.report().Request == lease.RequestArm {
+	if a.report().Request == protocol.RequestArm {
 		t.Error("it asks to arm without a check")
 	}
 }
@@ -55,11 +56,11 @@ func TestKnownLossKeepsPairExposed(t *testing.T) {
 			}
 			w := lease.Warning{Code: c.code, Severity: c.severity, Text: "the cause"}
 			report := warn(leasedPrimary(t), w)
-			exposes := report.Request == lease.RequestExpose && strings.Contains(report.RequestCause, "the cause")
+			exposes := report.Request == protocol.RequestExpose && strings.Contains(report.RequestCause, "the cause")
 			if exposes != c.prevents {
 				t.Errorf("an armed primary requests %v: %q", report.Request, report.RequestCause)
 			}
-			if got := warn(armablePrimary(t), w).Request; (got != lease.RequestArm) != c.prevents {
+			if got := warn(armablePrimary(t), w).Request; (got != protocol.RequestArm) != c.prevents {
 				t.Errorf("an exposed primary requests %v", got)
 			}
 		})

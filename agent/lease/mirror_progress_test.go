@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // untilExposure checks the database every 200 ms, and returns when and why the primary asks to expose. It returns 0 if
@@ -15,7 +16,7 @@ func (a *agent) untilExposure(policy func(*lease.WitnessResponse), change func(t
 		a.witnessResponds(policy)
 		a.observeEngine(func(e *lease.Observation) { change(d, e) })
 		r := a.report()
-		if r.Request == lease.RequestExpose {
+		if r.Request == protocol.RequestExpose {
 			return d, r.RequestCause
 		}
 		if !r.Serving || r.CommitsWait || a.do.Op != lease.OpNone {
@@ -28,12 +29,12 @@ func (a *agent) untilExposure(policy func(*lease.WitnessResponse), change func(t
 // TestFlushOnSaturatedDiskIsNotSilence: the mirror confirms nothing, but its agent sees the flush advance for 10 s.
 func TestFlushOnSaturatedDiskIsNotSilence(t *testing.T) {
 	a := leasedPrimary(t)
-	for d := 200 * ms; a.report().Request != lease.RequestExpose; d += 200 * ms {
+	for d := 200 * ms; a.report().Request != protocol.RequestExpose; d += 200 * ms {
 		a.at(d)
 		a.witnessResponds()
 		a.partnerGrants(a.now, func(e *lease.PartnerResponse) { e.Says.Flushing = d <= 10*time.Second })
 		a.observeEngine(func(e *lease.Observation) { e.Position++ })
-		if exposes := a.report().Request == lease.RequestExpose; exposes != (d >= 12*time.Second) {
+		if exposes := a.report().Request == protocol.RequestExpose; exposes != (d >= 12*time.Second) {
 			t.Fatalf("at %v, asks to expose: %v", d, exposes)
 		}
 	}
@@ -109,14 +110,14 @@ func TestLaggingMirrorDoesNotArm(t *testing.T) {
 	a.engine.Position = 1000
 	a.finishOp() // hold
 	for a.engine.MirrorFlushed < 1000 {
-		if r := a.report(); r.Request != lease.RequestNone || a.do.Op != lease.OpNone {
+		if r := a.report(); r.Request != protocol.RequestNone || a.do.Op != lease.OpNone {
 			t.Fatalf("with the mirror at %d: request %v, operation %v", a.engine.MirrorFlushed, r.Request, a.do.Op)
 		}
 		a.now = a.now.Add(200 * ms)
 		a.witnessResponds(withSoleRight)
 		a.observeEngine(func(e *lease.Observation) { e.MirrorFlushed += 20 })
 	}
-	if r := a.report(); r.Request != lease.RequestArm {
+	if r := a.report(); r.Request != protocol.RequestArm {
 		t.Errorf("request %v once the mirror has caught up, want to arm", r.Request)
 	}
 }
@@ -139,7 +140,7 @@ func TestMirrorIsJudgedByLateChecks(t *testing.T) {
 				a.step(lease.ObservationFailed{Working: true})
 			})
 			c.change(&a.engine)
-			if a.step(lease.EngineObserved{Engine: a.engine}); a.report().Request == lease.RequestExpose {
+			if a.step(lease.EngineObserved{Engine: a.engine}); a.report().Request == protocol.RequestExpose {
 				checks = n
 			}
 		}

@@ -3,6 +3,7 @@ package lease
 import (
 	"fmt"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
@@ -83,7 +84,7 @@ func (s *State) beginOverride(now Instant, o *out) {
 		return
 	}
 	s.overrideAt = 0
-	step := Epoch(overrideEpochs)
+	step := protocol.Epoch(overrideEpochs)
 	for _, host := range s.OverrideHosts() {
 		if s.Self > host {
 			step += overrideEpochs // if two hosts were overridden, their epochs must differ, so that one gives way

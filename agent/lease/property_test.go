@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // oracle independently tracks host a's promises, its leases and its last actions.
@@ -18,13 +19,13 @@ type oracle struct {
 	disk         lease.File
 	fence        lease.Renew // zero: closed
 	promised     lease.Instant
-	of           lease.Epoch                   // the epoch of that promise
-	leases       map[lease.Epoch]lease.Instant // the end of the latest one of each epoch, in full
-	lastRevision lease.Revision
+	of           protocol.Epoch                   // the epoch of that promise
+	leases       map[protocol.Epoch]lease.Instant // the end of the latest one of each epoch, in full
+	lastRevision protocol.Revision
 	right        lease.Right // of the last revision received
-	armed        lease.Revision
+	armed        protocol.Revision
 	do           lease.Do
-	released     lease.Epoch
+	released     protocol.Epoch
 	mark         lease.Mark
 	start        lease.Instant
 }
@@ -65,7 +66,7 @@ func (n *oracle) step(ev lease.Event) {
 		n.t.Fatalf("%T: started %d operations at once: %v", ev, ops, acts)
 	}
 	r := n.s.Report(n.now)
-	if r.Request == lease.RequestArm {
+	if r.Request == protocol.RequestArm {
 		n.armed = max(n.armed, r.RequestRevision)
 		if n.fence.Endless {
 			n.t.Fatalf("asks to arm with an endless fence; before: %+v", before.Status(n.now))
@@ -116,7 +117,7 @@ func (n *oracle) checkGrant(msg lease.PartnerMessage, before []lease.Action) {
 
 // drawResponse draws a witness response with the current record, or a slightly older or newer one.
 func (n *oracle) drawResponse(t *rapid.T) lease.WitnessResponse {
-	epoch := n.disk.Epoch + lease.Epoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1}).Draw(t, "epochs on"))
+	epoch := n.disk.Epoch + protocol.Epoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1}).Draw(t, "epochs on"))
 	primary := n.disk.Primary
 	if epoch != n.disk.Epoch || epoch == 0 {
 		epoch = max(epoch, 1)
@@ -126,7 +127,7 @@ func (n *oracle) drawResponse(t *rapid.T) lease.WitnessResponse {
 		Sent: n.now.Add(-time.Duration(rapid.IntRange(0, 1000).Draw(t, "ms ago")) * ms), Term: 1,
 		Epoch: epoch, Primary: primary, Mirror: partnerOf(primary), Automatic: rapid.Bool().Draw(t, "automatic"),
 		Right:    rapid.SampledFrom([]lease.Right{lease.RightSole, lease.RightLeased}).Draw(t, "right"),
-		Revision: n.disk.Revision + lease.Revision(rapid.SampledFrom([]int{0, 0, 1, 1, 2, -1}).Draw(t, "revisions on")),
+		Revision: n.disk.Revision + protocol.Revision(rapid.SampledFrom([]int{0, 0, 1, 1, 2, -1}).Draw(t, "revisions on")),
 		Timing:   defaultTiming(), Longest: testLease, Name: "sales", Peer: lease.Peer{Host: "b", ServiceAddress: "db"},
 		Ask:      lease.Order(rapid.SampledFrom([]int{0, 0, 0, 0, 0, 1, 2, 3, 4}).Draw(t, "ask")),
 		AskEpoch: epoch,
@@ -195,7 +196,7 @@ func TestAgentKeepsTheRules(t *testing.T) {
 			},
 			"partner asks": func(t *rapid.T) {
 				n.t = t
-				on := lease.Epoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1}).Draw(t, "epochs on"))
+				on := protocol.Epoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1}).Draw(t, "epochs on"))
 				msg := lease.PartnerMessage{Pair: "p1", Epoch: n.disk.Epoch + on, Primary: n.disk.Primary, AskLease: true,
 					Revision: n.disk.Revision + 1}
 				if on > 0 {
@@ -252,7 +253,7 @@ func (n *oracle) restart(t *rapid.T, mark lease.Mark) {
 	n.t = t
 	n.s = lease.New("a", n.disk, true, mark, n.now)
 	n.mark, n.start, n.do = mark, n.now, lease.Do{}
-	n.fence, n.leases, n.right = lease.Renew{}, map[lease.Epoch]lease.Instant{}, lease.RightUnknown
+	n.fence, n.leases, n.right = lease.Renew{}, map[protocol.Epoch]lease.Instant{}, lease.RightUnknown
 	n.lastRevision = 0
 	n.armed = max(n.armed, n.disk.Revision)
 }

@@ -1,6 +1,10 @@
 package lease
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/protocol"
+)
 
 // handleWitnessResponse applies the record and the lease in a response from the witness. It only stores the
 // lease; updateFence emits the [Renew] later in the same [Step].
@@ -193,7 +197,7 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 // enterEpoch switches to a later epoch. Nothing else takes a right away (rule R11) or assigns one. An epoch comes
 // from the witness or from the partner's epoch file, and so is already committed (rule R7), or else from a break
 // glass (rule R18).
-func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, now Instant, o *out) {
+func (s *State) enterEpoch(epoch protocol.Epoch, primary, mirror string, override bool, now Instant, o *out) {
 	lost := s.allowed && primary != s.Self
 	if lost {
 		s.fenceNow("a later epoch names another primary", now, o)
@@ -245,7 +249,7 @@ func (s *State) passRestartGate(sent Instant) {
 }
 
 // notePartnerRelease records that the partner has released an epoch, in which it then gets no more leases.
-func (s *State) notePartnerRelease(epoch Epoch, everything bool) {
+func (s *State) notePartnerRelease(epoch protocol.Epoch, everything bool) {
 	if epoch > s.partnerReleased {
 		s.partnerReleased = epoch
 		s.partnerReleasedAll = false

@@ -3,6 +3,8 @@ package lease
 import (
 	"fmt"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // release tracks a step-down in progress (rule R9). The steps are: stop the database, ensure that it cannot
@@ -145,7 +147,7 @@ func (s *State) recoverLostRelease(o *out) {
 
 func (s *State) beginRelease(asked bool, why string, o *out) {
 	s.epoch.release = release{begun: true, asked: asked}
-	s.epoch.request = RequestNone
+	s.epoch.request = protocol.RequestNone
 	o.note(true, "stepping down from epoch %d: %s", s.File.Epoch, why)
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // TestRelease checks rule R9: stop, save, then report. A release is final.
@@ -350,8 +351,8 @@ func TestHandOver(t *testing.T) {
 func TestReleaseIsAskedByThePartner(t *testing.T) {
 	for _, test := range []struct {
 		name     string
-		epoch    lease.Epoch
-		revision lease.Revision
+		epoch    protocol.Epoch
+		revision protocol.Revision
 		want     bool
 	}{
 		{"from a later record", 1, 11, true},
@@ -370,7 +371,7 @@ func TestReleaseIsAskedByThePartner(t *testing.T) {
 		})
 	}
 	t.Run("the mirror relays the request", func(t *testing.T) {
-		for ask, want := range map[lease.Order]lease.Epoch{lease.OrderRelease: 1, lease.OrderWithhold: 1, lease.OrderHandOver: 0, lease.OrderUnmanage: 0} {
+		for ask, want := range map[lease.Order]protocol.Epoch{lease.OrderRelease: 1, lease.OrderWithhold: 1, lease.OrderHandOver: 0, lease.OrderUnmanage: 0} {
 			a := startAgent(t, "b", fileOf("b", 1, "a"), lease.Mark{})
 			a.step(lease.Tick{}) // first contact
 			a.witnessResponds(withOrder(ask))

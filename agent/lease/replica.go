@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Rule R19: a replica has no vote. It is a host that its epoch file names neither primary nor mirror, and its Peer is
@@ -108,7 +110,7 @@ func (s *State) learnFromThirdHost(from string, msg PartnerMessage, now Instant,
 }
 
 // assignRoles updates what depends on the roles, before the file takes those of a new epoch.
-func (s *State) assignRoles(epoch Epoch, primary, mirror string, o *out) {
+func (s *State) assignRoles(epoch protocol.Epoch, primary, mirror string, o *out) {
 	f := &s.File
 	if primary == s.Self || (primary == f.Primary && epoch == f.Epoch+1 && f.Followed == f.Epoch) {
 		f.Followed = epoch // no other primary can have written in between

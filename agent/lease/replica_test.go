@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 const siteLimit = 15 * time.Second
@@ -85,13 +86,13 @@ func TestLastReplicaBecomesMirrorWhileJoining(t *testing.T) {
 
 // TestCommitsHeldForFormerMirror: the witness would take the new mirror to have all that was committed since.
 func TestCommitsHeldForFormerMirror(t *testing.T) {
-	for name, epochs := range map[string]lease.Epoch{"while it keeps serving": 1, "after a missed epoch": 2} {
+	for name, epochs := range map[string]protocol.Epoch{"while it keeps serving": 1, "after a missed epoch": 2} {
 		a := armablePrimary(t)
 		a.witnessResponds(withSoleRight, nextRevision, func(r *lease.WitnessResponse) {
 			r.Epoch, r.Mirror, r.Peer.Host = r.Epoch+epochs, "s", "s"
 		})
-		if got := a.report(); got.Mirror != "s" || got.Engine.Commits != lease.CommitsUnknown {
-			t.Errorf("%s: reports commits as %v for the mirror %s", name, got.Engine.Commits, got.Mirror)
+		if got := a.report(); got.EpochMirror != "s" || got.Engine.Commits != lease.CommitsUnknown {
+			t.Errorf("%s: reports commits as %v for the mirror %s", name, got.Engine.Commits, got.EpochMirror)
 		}
 	}
 }
@@ -134,10 +135,10 @@ func TestSiteDeadlines(t *testing.T) {
 	a.witnessResponds(withSoleRight, withSiteStandby, nextRevision)
 	a.observeEngine(func(e *lease.Observation) { e.Timeline = 1 })
 	a.partnerGrants(a.now, func(r *lease.PartnerResponse) { r.Host, r.Says.SiteLease, r.Says.Engine = "s", siteLimit, a.engine })
-	if got := a.report().SiteRequest; got != lease.SiteRequestArm || a.fence.Endless {
+	if got := a.report().SiteRequest; got != protocol.SiteRequestArm || a.fence.Endless {
 		t.Fatalf("requests %v with the fence at %+v", got, a.fence)
 	}
-	disarms := a.tickUntil(func() bool { return a.report().SiteRequest == lease.SiteRequestDisarm })
+	disarms := a.tickUntil(func() bool { return a.report().SiteRequest == protocol.SiteRequestDisarm })
 	stops := a.tickUntil(func() bool { return a.fences > 0 })
 	if want := length - lease.FenceTime - length/50; stops != want || disarms != want-length/2 {
 		t.Errorf("disarms after %v and stops after %v, want %v and %v", disarms, stops, want-length/2, want)

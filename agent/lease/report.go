@@ -5,88 +5,34 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/protocol"
-	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
-	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
-// Report is this host's state for one pair, as sent to the witness in a heartbeat.
+// Report is this host's state for one pair, and the observation of the database on which it rests. Its HostState is
+// zero: the agent fills that in.
 type Report struct {
-	Pair                      string
-	Known                     bool
-	Epoch                     Epoch
-	Primary                   string
-	Revision                  Revision
-	Longest                   time.Duration
-	Released                  Epoch
-	ReleasedEverything        bool
-	PartnerReleased           Epoch
-	PartnerReleasedEverything bool
-	AskLease                  bool
-	Request                   Request
-	RequestRevision           Revision
-	RequestCause              string
-	Promise                   time.Duration
-	HearsPartner              bool
-	Serving                   bool
-	ServesFor                 time.Duration // negative: no deadline
-	Unmanaged                 bool
-	ShuttingDown              bool
-	AskSwitchover             bool
-	MirrorOptional            bool // see PartnerMessage.MirrorOptional
-	Complaint                 string
-	Engine                    Observation // Began is 0 until this start knows anything of the database
-	Override                  bool        // as in File
-	Duplicate                 bool        // as in File
-	Established               bool        // this incarnation was accepted before
-	PartnerIncarnation        string      // the partner's incarnation, if seen within a lease
-	PartnerUnknown            bool        // this agent has just started and has had no contact with the partner yet
-	Challenge                 uint64      // as in WitnessResponse
-	// HungFor is how long the database has not responded or has completed no commit.
-	HungFor time.Duration
-	Health  hosthealth.Verdict
-	// Calm is the opposite of [State.Urgent].
-	Calm bool
-
-	// Hosts, Mirror and Followed are as in File.
-	Hosts           *Roster
-	Mirror          string
-	Followed        Epoch
-	PrimaryPosition uint64 // replica: the primary's last known position in Epoch; 0: unknown
-	Sole            bool   // primary: it relies on a sole right, and has not asked to arm
-	CommitsWait     bool   // primary of a strict pair: no mirror acknowledges commits
-
-	SiteRequest SiteRequest   // for RequestRevision
-	SiteStandby string        // the host that SiteRequestArm names
-	SitePromise time.Duration // replica: time left on the last site lease that it granted
-
-	Task protocol.TaskResult
-
-	Marks        lineage.Marks
-	LacksMark    bool // this copy is proved to lack an acknowledged commit, and is not replicating
-	KeepsCommits bool // standby: it does not rejoin, because the primary lacks acknowledged commits that it has
-	// OnlyMarksChecked is set on a standby that has not caught up since its agent started or its server stopped, and
-	// outlasts a promotion. Its data may have gone back by less than the lag of the marks.
-	OnlyMarksChecked bool
+	protocol.Report
+	Engine Observation // Began is 0 until this start knows anything of the database
 }
 
 // Report returns the report to send at now. Call it only after all actions of the last Step have been executed.
 func (s State) Report(now Instant) Report {
 	until, endless, _ := s.ServeUntil(now)
 	r := Report{
-		Pair: s.File.Pair, Known: s.Known, Epoch: s.File.Epoch, Primary: s.File.Primary,
-		Revision: s.File.Revision, Longest: s.File.Longest,
+		Pair: s.File.Pair, FileKnown: s.Known, Epoch: s.File.Epoch, EpochPrimary: s.File.Primary,
+		Revision: s.File.Revision, LongestLease: s.File.Longest,
 		Released: s.File.Released, ReleasedEverything: s.File.ReleasedEverything,
 		PartnerReleased: s.partnerReleased, PartnerReleasedEverything: s.partnerReleasedAll,
 		AskLease: s.wantsLease() && !s.epoch.unmanaged,
 		Request:  s.epoch.request, RequestRevision: s.File.Revision, RequestCause: s.epoch.requestWhy,
 		Promise: max(0, s.promise.Sub(now)), HearsPartner: s.partnerReachable(now),
 		Serving: s.takesWrites(now), ServesFor: max(0, until.Sub(now)), Unmanaged: s.epoch.unmanaged,
-		Complaint: s.problemText(), Engine: s.reportedEngine(), Calm: !s.Urgent(now),
+		Complaint: s.problemText(), Engine: s.reportedEngine(), Urgent: s.Known && s.Urgent(now),
 		ShuttingDown: s.shutdown.begun, AskSwitchover: s.asksSwitchover(now), MirrorOptional: s.mirrorOptional(now),
 		Override: s.File.Override, Duplicate: s.File.Duplicate, Established: s.claim.established,
 		PartnerIncarnation: s.recentPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,
 		HungFor: s.hung.silence, Task: s.epoch.task.result, Health: s.health,
-		Hosts: s.File.Hosts, Mirror: s.File.Mirror, Followed: s.File.Followed, PrimaryPosition: s.epoch.primaryPosition,
+		EpochHosts: s.File.Hosts.toEpochHosts(), EpochMirror: s.File.Mirror,
+		Followed: s.File.Followed, PrimaryPosition: s.epoch.primaryPosition,
 		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
 		Marks: s.reportedMarks(), LacksMark: s.lacksMark(), KeepsCommits: s.File.Data.Keeps,
 		OnlyMarksChecked: s.onlyMarksChecked(),
@@ -102,6 +48,14 @@ func (s State) Report(now Instant) Report {
 	return r
 }
 
+func (r *Roster) toEpochHosts() []protocol.EpochHost {
+	var list []protocol.EpochHost
+	for _, h := range r.All() {
+		list = append(list, protocol.EpochHost{Host: h.Host, Instance: h.Instance, Spare: h.Spare, Delay: h.Delay})
+	}
+	return list
+}
+
 // takesWrites reports whether clients can write here, as far as the database shows it.
 func (s *State) takesWrites(now Instant) bool {
 	return s.isServing(now) && !s.engine.RefusesClients && !s.commitsAreStuck() && !s.servesOnlyReads()
@@ -115,7 +69,7 @@ type Status struct {
 	Pair, Name string
 	Peer       Peer // the partner, according to the epoch file
 	Managed    bool
-	Epoch      Epoch
+	Epoch      protocol.Epoch
 	Primary    bool // this host is the primary of the latest epoch that it knows
 	Serving    bool
 	// HandingOver is set while the host steps down. Connected clients may finish, but new ones should not be

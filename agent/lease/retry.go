@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // retryDelay is the initial backoff of a failed operation. It is long enough not to flood the log, and short
@@ -25,7 +27,7 @@ const (
 // peer or the cause changes.
 type backoff struct {
 	op    Op
-	epoch Epoch
+	epoch protocol.Epoch
 	peer  Peer
 	cause string
 	count int

@@ -35,7 +35,7 @@ func (s *State) mayBeExposed() bool { return s.revisionUnsaved && s.unsavedRight
 
 // failoverWorks reports whether the mirror would be promoted if this host stopped now without a handover.
 func (s *State) failoverWorks(now Instant) bool {
-	armed := s.epoch.right == RightLeased && s.epoch.request == RequestNone && !s.mayBeExposed()
+	armed := s.epoch.right == RightLeased && s.epoch.request == protocol.RequestNone && !s.mayBeExposed()
 	return armed && s.hasWitnessLease(now) && s.partnerIsReady(now)
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
 
@@ -66,7 +67,7 @@ func TestSickVerdictOutlastsItsAgent(t *testing.T) {
 func TestSickMirrorStaysSynchronous(t *testing.T) {
 	a := armablePrimary(t)
 	a.exposedFor(time.Minute, soleAndLeavesSick, withMirrorDisk(hosthealth.DiskSlow))
-	if r := a.report(); r.Request != lease.RequestArm || a.do.Op != lease.OpNone || a.s.AvoidedMirrorDisk(a.now).IsSick() {
+	if r := a.report(); r.Request != protocol.RequestArm || a.do.Op != lease.OpNone || a.s.AvoidedMirrorDisk(a.now).IsSick() {
 		t.Errorf("request %v, operation %v; want commits to keep waiting", r.Request, a.do.Op)
 	}
 }

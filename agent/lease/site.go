@@ -1,20 +1,14 @@
 package lease
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/protocol"
+)
 
 // Rule R23: while a pair is site-armed, its primary needs a site lease in addition to its right. A replica in another
 // site, the site standby, grants it. The lease counts from an instant at which the standby had every commit on disk,
 // so one limit both fences a primary that is cut off and bounds what a site failover loses.
-
-// SiteRequest is a change to the site standby that the primary requests from the witness.
-type SiteRequest int
-
-// The site requests.
-const (
-	SiteRequestNone SiteRequest = iota
-	SiteRequestArm
-	SiteRequestDisarm
-)
 
 // SiteOrder is the part of the witness's response that concerns site failover. It is zero while that is off.
 type SiteOrder struct {
@@ -30,7 +24,7 @@ type SiteFile struct {
 	Withheld bool // as in SiteOrder
 	// Standby is the host whose site lease this primary needs, from the moment it asks to arm; empty: it needs none.
 	Standby string
-	Asked   Revision // the revision in that request
+	Asked   protocol.Revision // the revision in that request
 }
 
 // siteState is the volatile state of site failover.
@@ -42,7 +36,7 @@ type siteState struct {
 	confirmed Instant    // the granter has all commits before this instant on disk
 	lease     Instant    // when the primary must stop
 	expired   bool       // as of the last Step
-	request   SiteRequest
+	request   protocol.SiteRequest
 }
 
 // siteSample is a position of the primary that includes every commit acknowledged before an instant.
@@ -96,10 +90,10 @@ func (s *State) applySiteOrder(e WitnessResponse, now Instant) SiteFile {
 		s.site = siteState{promise: s.site.promise, granter: granter}
 	}
 	switch {
-	case order.Armed && s.site.request == SiteRequestArm:
-		s.site.request = SiteRequestNone
-	case !order.Armed && f.Standby != "" && s.site.request == SiteRequestNone:
-		s.site.request = SiteRequestArm // the previous start's request may have been lost
+	case order.Armed && s.site.request == protocol.SiteRequestArm:
+		s.site.request = protocol.SiteRequestNone
+	case !order.Armed && f.Standby != "" && s.site.request == protocol.SiteRequestNone:
+		s.site.request = protocol.SiteRequestArm // the previous start's request may have been lost
 	}
 	f.Limit = order.Limit
 	f.Withheld = order.Withheld
@@ -172,25 +166,25 @@ func (s *State) updateSiteRequest(now Instant, o *out) {
 	site.expired = s.needsSiteLease() && now >= site.lease
 	switch {
 	case !s.isPrimary() || !s.haveRecord:
-		site.request = SiteRequestNone
+		site.request = protocol.SiteRequestNone
 	case s.needsSiteLease() && (site.expired || now >= s.siteDisarmDue() || s.rows.knownLoss != ""):
-		site.request = SiteRequestDisarm
+		site.request = protocol.SiteRequestDisarm
 	case s.needsSiteLease():
 		// A request stands until the record answers it.
 	case s.mayArmSite(now):
-		site.request = SiteRequestArm
+		site.request = protocol.SiteRequestArm
 		s.File.Site.Standby = site.granter
 		s.File.Site.Asked = s.File.Revision
 		s.updateFence(now, o) // first, so that a restart finds a mark that ends with the site lease
 		s.saveFile(o)
 	default:
-		site.request = SiteRequestNone
+		site.request = protocol.SiteRequestNone
 	}
 }
 
 func (s *State) mayArmSite(now Instant) bool {
 	leased := s.site.granter != "" && s.site.lease.Sub(now) > s.siteLeaseLength()*3/4
-	settled := s.epoch.order == OrderNone && s.epoch.request == RequestNone && !s.isLeaving() && !s.isOverridden()
+	settled := s.epoch.order == OrderNone && s.epoch.request == protocol.RequestNone && !s.isLeaving() && !s.isOverridden()
 	return leased && settled && s.isServing(now) && s.rows == rowChecks{done: true}
 }
 

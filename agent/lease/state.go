@@ -3,6 +3,7 @@ package lease
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
 
@@ -41,13 +42,13 @@ type State struct {
 	claim          claim
 
 	// Obligations, which must outlast a change of epoch or partner.
-	promise            Instant // until when this host has promised not to serve a later epoch (rule R7)
-	formerPromise      Instant // the part of it that may have gone to other incarnations of the partner
-	partnerReleased    Epoch   // highest epoch that the partner has released
-	partnerReleasedAll bool    // this host had every commit at that release
+	promise            Instant        // until when this host has promised not to serve a later epoch (rule R7)
+	formerPromise      Instant        // the part of it that may have gone to other incarnations of the partner
+	partnerReleased    protocol.Epoch // highest epoch that the partner has released
+	partnerReleasedAll bool           // this host had every commit at that release
 	// armSent is the highest revision in an arm request that this start has sent, or that an earlier start may
 	// have sent (rule R8).
-	armSent Revision
+	armSent protocol.Revision
 
 	// What the fence, the witness and the partner were last told.
 	allowed       bool // the host may serve
@@ -67,8 +68,8 @@ type State struct {
 	mirrorAdvancedAt Instant
 	// prepareAgain is set if a serving primary needs another OpPromote: its mirror has changed, or commits must wait.
 	prepareAgain  bool
-	followedEpoch Epoch   // the epoch in which OpFollow last succeeded
-	followSeen    Instant // when replication was last observed
+	followedEpoch protocol.Epoch // the epoch in which OpFollow last succeeded
+	followSeen    Instant        // when replication was last observed
 	// primaryRebooted is set on a replica until OpFollow has compared it with its primary's new incarnation.
 	primaryRebooted bool
 	hung            hungState
@@ -79,9 +80,9 @@ type State struct {
 	op              Op
 	opID            uint64
 	opBegan         Instant
-	opEpoch         Epoch // the epoch in which it began
-	opKeepsReleased bool  // as in Do.KeepReleased
-	opAsync         bool  // as in Do.Async
+	opEpoch         protocol.Epoch // the epoch in which it began
+	opKeepsReleased bool           // as in Do.KeepReleased
+	opAsync         bool           // as in Do.Async
 	failedOp        Op
 	backoff         backoff // consecutive failures with the same cause
 	complaint       string
@@ -98,7 +99,7 @@ type epochState struct {
 	// The record as last received. Until it arrives, the right is unknown and treated as leased, which is safe.
 	right         Right
 	order         Order
-	orderEpoch    Epoch
+	orderEpoch    protocol.Epoch
 	orderAt       Instant // when the order was last confirmed
 	restart       string  // as in WitnessResponse
 	mirrorDrained bool    // as in the newest WitnessResponse
@@ -110,7 +111,7 @@ type epochState struct {
 	witnessLease Instant // end of the witness lease, minus the guard
 	partnerLease Instant // likewise for the partner's lease
 
-	request    Request
+	request    protocol.Request
 	requestWhy string
 	exposeNow  bool // just promoted: expose without waiting for the mirror timeout
 	holdTried  bool // an OpHold was started
@@ -135,7 +136,7 @@ type peerState struct {
 
 	// From its last message.
 	incarnation  string
-	epoch        Epoch
+	epoch        protocol.Epoch
 	role         Role   // of its database
 	promotable   bool   // its database can be promoted
 	notReady     bool   // the dry run of its promotion fails

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // preparingPrimary returns a primary whose handover has stopped nothing yet.
@@ -32,7 +33,7 @@ func (a *agent) writeUntil(end time.Duration, respond func(*agent)) {
 func TestPrimaryIsNotStoppedForAMissingTarget(t *testing.T) {
 	a := preparingPrimary(t)
 	a.writeUntil(defaultTiming().MirrorTimeout+100*ms, func(*agent) {})
-	if r := a.report(); a.do.Op != lease.OpNone || a.fences != 0 || !r.Serving || r.Request != lease.RequestExpose {
+	if r := a.report(); a.do.Op != lease.OpNone || a.fences != 0 || !r.Serving || r.Request != protocol.RequestExpose {
 		t.Errorf("operations %v, fenced %d times, report %+v; want it running and exposing", a.dos, a.fences, r)
 	}
 }
@@ -42,7 +43,7 @@ func TestPrimaryExposesIfOnlyTheTargetsDatabaseIsLost(t *testing.T) {
 		a := preparingPrimary(t)
 		a.engine.MirrorAttached = attached
 		a.writeUntil(defaultTiming().MirrorTimeout+200*ms, func(a *agent) { a.partnerGrants(a.now) })
-		if r := a.report(); a.do.Op != lease.OpNone || a.fences != 0 || !r.Serving || r.Request != lease.RequestExpose {
+		if r := a.report(); a.do.Op != lease.OpNone || a.fences != 0 || !r.Serving || r.Request != protocol.RequestExpose {
 			t.Fatalf("%s: operation %v, fenced %d times, request %v; want it exposing", name, a.do.Op, a.fences, r.Request)
 		}
 		a.witnessResponds(nextRevision, withOrder(lease.OrderHandOver), func(r *lease.WitnessResponse) {
@@ -86,9 +87,9 @@ func TestLostTargetIsReportedAtOnce(t *testing.T) {
 }
 
 func TestRestartAfterAnAbortedSwitchover(t *testing.T) {
-	for want, respond := range map[lease.Request]func(*agent){
-		lease.RequestExpose: func(*agent) {},
-		lease.RequestNone:   func(a *agent) { a.partnerGrants(a.now) },
+	for want, respond := range map[protocol.Request]func(*agent){
+		protocol.RequestExpose: func(*agent) {},
+		protocol.RequestNone:   func(a *agent) { a.partnerGrants(a.now) },
 	} {
 		a := preparingPrimary(t)
 		a.step(lease.HandOverProgress{ID: a.do.ID, Over: true})

@@ -1,10 +1,9 @@
 package lease
 
 import (
-	"fmt"
-	"strconv"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
@@ -18,25 +17,6 @@ func (t Instant) Add(d time.Duration) Instant { return t + Instant(d) }
 
 // Sub returns how much later t is than u.
 func (t Instant) Sub(u Instant) time.Duration { return time.Duration(t - u) }
-
-// Epoch increases whenever the right to serve moves or is granted again.
-type Epoch uint64
-
-// Revision counts the accepted commands of a pair. Its high part is the witness's generation (rule R15).
-type Revision uint64
-
-// generationShift is the bit position of the generation in a Revision.
-const generationShift = 40
-
-// String prints generation.counter after a restore, and the counter alone before the first, as the witness does.
-func (r Revision) String() string {
-	generation := r >> generationShift
-	counter := r & (1<<generationShift - 1)
-	if generation > 0 {
-		return fmt.Sprintf("%d.%d", uint64(generation), uint64(counter))
-	}
-	return strconv.FormatUint(uint64(counter), 10)
-}
 
 // Right is the kind of permission under which the primary accepts writes.
 type Right int
@@ -75,16 +55,6 @@ const (
 
 // isForced reports whether the order is part of a forced failover.
 func (o Order) isForced() bool { return o == OrderRelease || o == OrderWithhold }
-
-// Request is a change to the right that the primary requests from the witness (rule R8).
-type Request int
-
-// The requests.
-const (
-	RequestNone Request = iota
-	RequestArm
-	RequestExpose
-)
 
 // Role is the current replication role of a database instance.
 type Role int
@@ -158,12 +128,12 @@ type Peer struct {
 type File struct {
 	Pair     string
 	Name     string
-	Epoch    Epoch // highest known epoch; 0 while the pair is forming
+	Epoch    protocol.Epoch // highest known epoch; 0 while the pair is forming
 	Primary  string
 	Mirror   string
-	Revision Revision
-	Longest  time.Duration // longest lease that may be outstanding
-	Released Epoch         // highest epoch that this host released
+	Revision protocol.Revision
+	Longest  time.Duration  // longest lease that may be outstanding
+	Released protocol.Epoch // highest epoch that this host released
 	// ReleasedEverything is set if the mirror had every commit when Released was written.
 	ReleasedEverything bool
 	// Timing and Peer let an agent that starts while the witness is unreachable exchange heartbeats with its
@@ -181,7 +151,7 @@ type File struct {
 	// The remaining fields are zero for a pair without replicas.
 	Hosts *Roster
 	// Followed is the latest epoch in which this copy was the primary, or was compared with it and replicated.
-	Followed Epoch
+	Followed protocol.Epoch
 	Site     SiteFile
 }
 
@@ -294,20 +264,20 @@ type Database struct {
 // PartnerMessage is a request or a response between the two agents of a pair.
 type PartnerMessage struct {
 	Pair               string
-	Epoch              Epoch
+	Epoch              protocol.Epoch
 	Primary            string
-	Revision           Revision
+	Revision           protocol.Revision
 	Longest            time.Duration
-	Released           Epoch
+	Released           protocol.Epoch
 	ReleasedEverything bool
-	AskLease           bool          // request
-	Lease              time.Duration // response: granted for Epoch
-	Refused            string        // response: why no lease was granted
-	WitnessUnreachable bool          // response: the witness could not promote the sender
-	ReleaseAsked       Epoch         // an operator asks the primary to release this epoch
-	Flushing           bool          // mirror: as in a current Observation
-	ShuttingDown       bool          // the host is shutting down
-	MirrorOptional     bool          // primary: commits are released because the mirror's host is drained or shutting down
+	AskLease           bool           // request
+	Lease              time.Duration  // response: granted for Epoch
+	Refused            string         // response: why no lease was granted
+	WitnessUnreachable bool           // response: the witness could not promote the sender
+	ReleaseAsked       protocol.Epoch // an operator asks the primary to release this epoch
+	Flushing           bool           // mirror: as in a current Observation
+	ShuttingDown       bool           // the host is shutting down
+	MirrorOptional     bool           // as in [protocol.Report]
 	Engine             Observation
 	GateAddress        string   // for the partner's TCP proxy; not used here
 	PausesPoolers      bool     // the sender may have paused PgBouncer; not used here

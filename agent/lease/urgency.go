@@ -3,6 +3,7 @@ package lease
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 )
 
@@ -12,8 +13,9 @@ func (s *State) Urgent(now Instant) bool {
 	switch {
 	case s.IsReplica():
 		return s.mayBeCopy() // nothing waits for a replica, and the witness polls one that it needs
-	case s.epoch.order != OrderNone, s.epoch.request != RequestNone, s.site.request != SiteRequestNone, s.shutdown.begun,
-		s.epoch.task.order.KeepsExposed(), s.mayBeCopy(), max(s.File.Released, s.partnerReleased) >= s.File.Epoch:
+	case s.epoch.order != OrderNone, s.epoch.request != protocol.RequestNone, s.site.request != protocol.SiteRequestNone,
+		s.shutdown.begun, s.epoch.task.order.KeepsExposed(), s.mayBeCopy(),
+		max(s.File.Released, s.partnerReleased) >= s.File.Epoch:
 		return true
 	case !s.isPrimary():
 		return !s.partnerReachable(now) || now >= s.partnerLeaseOverdue()
@@ -53,14 +55,14 @@ func (r *Report) SameState(other *Report) bool { return r.comparedState() == oth
 // reportedState holds the fields that SameState compares. It omits those of witnessTrigger, whose changes are
 // sent immediately anyway.
 type reportedState struct {
-	calm, hearsPartner, partnerUnknown, running, attached, refused bool
-	observed, keepsCommits                                         bool
-	partnerIncarnation, run, systemID                              string
-	challenge, timeline                                            uint64
-	role                                                           Role
-	commits                                                        Commits
-	serveIn                                                        time.Duration
-	disk                                                           hosthealth.Disk
+	urgent, hearsPartner, partnerUnknown, running, attached, refused bool
+	observed, keepsCommits                                           bool
+	partnerIncarnation, run, systemID                                string
+	challenge, timeline                                              uint64
+	role                                                             Role
+	commits                                                          Commits
+	serveIn                                                          time.Duration
+	disk                                                             hosthealth.Disk
 	// sick stands for the whole state, because a busy host flaps between working and overloaded.
 	sick bool
 }
@@ -68,7 +70,7 @@ type reportedState struct {
 func (r *Report) comparedState() reportedState {
 	e := &r.Engine
 	return reportedState{
-		calm: r.Calm, hearsPartner: r.HearsPartner, partnerUnknown: r.PartnerUnknown,
+		urgent: r.Urgent, hearsPartner: r.HearsPartner, partnerUnknown: r.PartnerUnknown,
 		observed: e.Began != 0, running: e.Running, attached: e.MirrorAttached, refused: e.Refused != "",
 		partnerIncarnation: r.PartnerIncarnation, run: e.Run, systemID: e.SystemID,
 		challenge: r.Challenge, timeline: e.Timeline, role: e.Role, commits: e.Commits,

@@ -21,7 +21,7 @@ import (
 func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 	m := &witnessv1.Heartbeat{
 		Sequence: h.Sequence, TermHeard: h.TermHeard, Pairs: make([]*witnessv1.PairReport, len(h.Pairs)),
-		ReportInterval: transport.EncodeDuration(h.ReportInterval), Cluster: h.Cluster,
+		ReportInterval: wire.EncodeDuration(h.ReportInterval), Cluster: h.Cluster,
 	}
 	for i, p := range h.Pairs {
 		m.Pairs[i] = pairReport(p)
@@ -29,108 +29,18 @@ func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 	return &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Heartbeat{Heartbeat: m}}
 }
 
-// pairReport converts a report. Nodes of 0.5.0 still read the three capabilities that are always true.
 func pairReport(p PairReport) *witnessv1.PairReport {
-	m := &witnessv1.PairReport{
-		Pair:                      transport.ToUTF8(p.Pair),
-		Member:                    encodeMember(p.Member),
-		FileKnown:                 p.Known,
-		Epoch:                     uint64(p.Epoch),
-		EpochPrimary:              transport.ToUTF8(p.Primary),
-		Revision:                  uint64(p.Revision),
-		LongestLease:              transport.EncodeDuration(p.Longest),
-		Released:                  uint64(p.Released),
-		ReleasedEverything:        p.ReleasedEverything,
-		PartnerReleased:           uint64(p.PartnerReleased),
-		PartnerReleasedEverything: p.PartnerReleasedEverything,
-		AskLease:                  p.AskLease,
-		Request:                   encodeRequest(p.Request),
-		RequestRevision:           uint64(p.RequestRevision),
-		RequestCause:              transport.LimitText(p.RequestCause),
-		Promise:                   transport.EncodeDuration(p.Promise),
-		HearsPartner:              p.HearsPartner,
-		Serving:                   p.Serving,
-		ServesFor:                 transport.EncodeDuration(p.ServesFor),
-		Unmanaged:                 p.Unmanaged,
-		OtherRight:                p.OtherRight,
-		ShuttingDown:              p.ShuttingDown,
-		AskSwitchover:             p.AskSwitchover,
-		ReadsMirrorDrained:        true,
-		MirrorOptional:            p.MirrorOptional,
-		FenceLevel:                transport.ToUTF8(p.FenceLevel),
-		FenceNote:                 transport.LimitText(p.FenceNote),
-		Watchdog:                  p.Watchdog,
-		Hooks:                     hookResults(p.Hooks),
-		Complaint:                 transport.LimitText(p.Complaint),
-		Engine:                    transport.EngineState(p.Engine),
-		Shared:                    sharedState(p.Shared),
-		ChecksSettings:            true,
-		SettingsCheck:             encodeSettingsCheck(p.SettingsCheck),
-		Addresses:                 virtualAddresses(p.Addresses),
-		Drill:                     drillState(p.Drill),
-		Program:                   programState(p.Program),
-		Established:               p.Established,
-		Duplicate:                 p.Duplicate,
-		PartnerIncarnation:        transport.LimitText(p.PartnerIncarnation),
-		PartnerUnknown:            p.PartnerUnknown,
-		Challenge:                 p.Challenge,
-		Override:                  p.Override,
-		Urgent:                    p.isUrgent(),
-		HungFor:                   transport.EncodeDuration(p.HungFor),
-		KnowsReplicas:             true,
-		Sole:                      p.Sole,
-		CommitsWait:               p.CommitsWait,
-		EpochMirror:               transport.ToUTF8(p.Mirror),
-		EpochHosts:                encodeRoster(p.Hosts),
-		Followed:                  uint64(p.Followed),
-		PrimaryPosition:           p.PrimaryPosition,
-		Lag:                       encodeLag(p.Lag),
-		StopsIfFrozen:             p.StopsIfFrozen,
-		SiteRequest:               encodeSiteRequest(p.SiteRequest),
-		SiteStandby:               transport.ToUTF8(p.SiteStandby),
-		SitePromise:               transport.EncodeDuration(p.SitePromise),
-		Task:                      encodeTaskResult(p.Task),
-		CanReclone:                p.CanReclone,
-		CanUpgrade:                p.CanUpgrade,
-		Starting:                  p.Starting,
-		Checkpoint:                encodeCheckpoint(p.Checkpoint),
-		LocalData:                 encodeLocalData(p.LocalData),
-		Health:                    wire.FromVerdict(p.Health),
-	}
-	addLineageFields(m, &p)
-	addDisplayFields(m, &p)
-	return m
-}
-
-func encodeCheckpoint(c protocol.TaskCheckpoint) *witnessv1.CheckpointProgress {
-	if !c.IsRunning() {
-		return nil
-	}
-	return &witnessv1.CheckpointProgress{Advances: c.Advances, Detail: transport.LimitText(c.Detail)}
-}
-
-// addLineageFields adds what the host knows about its copy's history.
-func addLineageFields(m *witnessv1.PairReport, p *PairReport) {
-	m.Marks = wire.FromMarks(p.Marks)
-	m.Examination = wire.FromExamination(p.Examination)
-	m.LacksMark = p.LacksMark
-	m.KeepsCommits = p.KeepsCommits
-	m.OnlyMarksChecked = p.OnlyMarksChecked
-}
-
-// addDisplayFields adds what no decision depends on.
-func addDisplayFields(m *witnessv1.PairReport, p *PairReport) {
+	m := wire.EncodeReport(&p.Report.Report)
+	m.Member = encodeMember(p.Member)
+	m.Engine = transport.EngineState(p.Engine)
+	m.Hooks = hookResults(p.Hooks)
+	m.Shared = sharedState(p.Shared)
+	m.Drill = drillState(p.Drill)
+	m.Addresses = virtualAddresses(p.Addresses)
+	m.Program = programState(p.Program)
 	m.Risks = &witnessv1.Risks{Warnings: transport.EncodeWarnings(p.Risks)}
-	m.Delays, m.SessionsCut = encodeDelays(p.Delays), encodeSessionsCut(p.SessionsCut)
-	m.GateSessions = p.GateSessions
-	m.GateAddress = transport.LimitText(p.GateAddress)
-}
-
-func encodeSessionsCut(c SessionsCut) *witnessv1.SessionsCut {
-	if c == (SessionsCut{}) {
-		return nil
-	}
-	return &witnessv1.SessionsCut{Epoch: uint64(c.Epoch), Sessions: c.Sessions, Busy: c.Busy}
+	m.SettingsCheck = encodeSettingsCheck(p.SettingsCheck)
+	return m
 }
 
 func programState(s ProgramState) *witnessv1.ProgramState {
@@ -138,9 +48,9 @@ func programState(s ProgramState) *witnessv1.ProgramState {
 		return nil
 	}
 	return &witnessv1.ProgramState{
-		Order: &witnessv1.ProgramOrder{Campaign: transport.ToUTF8(s.Order.Campaign),
-			Program: transport.ToUTF8(s.Order.Program)},
-		Ended: s.Ended, Ok: s.OK, Detail: transport.LimitText(s.Detail),
+		Order: &witnessv1.ProgramOrder{Campaign: wire.ToUTF8(s.Order.Campaign),
+			Program: wire.ToUTF8(s.Order.Program)},
+		Ended: s.Ended, Ok: s.OK, Detail: wire.LimitText(s.Detail),
 	}
 }
 
@@ -148,8 +58,8 @@ func virtualAddresses(list []vip.Address) []*witnessv1.VirtualAddress {
 	var out []*witnessv1.VirtualAddress
 	for _, a := range list {
 		out = append(out, &witnessv1.VirtualAddress{
-			Address: transport.ToUTF8(a.Address), Interface: transport.ToUTF8(a.Interface),
-			Trouble: transport.LimitText(a.Trouble),
+			Address: wire.ToUTF8(a.Address), Interface: wire.ToUTF8(a.Interface),
+			Trouble: wire.LimitText(a.Trouble),
 		})
 	}
 	return out
@@ -159,9 +69,9 @@ func hookResults(list []hook.Result) []*witnessv1.HookResult {
 	out := make([]*witnessv1.HookResult, len(list))
 	for i, h := range list {
 		out[i] = &witnessv1.HookResult{
-			Sequence: h.Sequence, Event: transport.ToUTF8(string(h.Event)), Epoch: h.Epoch,
-			Command: transport.LimitText(h.Command), Ok: h.OK,
-			Detail: transport.LimitText(h.Detail), Took: transport.EncodeDuration(h.Took),
+			Sequence: h.Sequence, Event: wire.ToUTF8(string(h.Event)), Epoch: h.Epoch,
+			Command: wire.LimitText(h.Command), Ok: h.OK,
+			Detail: wire.LimitText(h.Detail), Took: wire.EncodeDuration(h.Took),
 		}
 	}
 	return out
@@ -169,21 +79,10 @@ func hookResults(list []hook.Result) []*witnessv1.HookResult {
 
 func encodeMember(m Member) *witnessv1.Member {
 	return &witnessv1.Member{
-		Host: transport.ToUTF8(m.Host), Instance: transport.ToUTF8(m.Instance), LinkAddress: transport.ToUTF8(m.LinkAddress),
-		ServiceAddress: transport.ToUTF8(m.ServiceAddress), Engine: transport.ToUTF8(m.Engine),
-		SystemId: transport.ToUTF8(m.SystemID), Place: m.Place,
+		Host: wire.ToUTF8(m.Host), Instance: wire.ToUTF8(m.Instance), LinkAddress: wire.ToUTF8(m.LinkAddress),
+		ServiceAddress: wire.ToUTF8(m.ServiceAddress), Engine: wire.ToUTF8(m.Engine),
+		SystemId: wire.ToUTF8(m.SystemID), Place: m.Place,
 	}
-}
-
-func encodeRequest(r lease.Request) witnessv1.Request {
-	switch r {
-	case lease.RequestArm:
-		return witnessv1.Request_REQUEST_ARM
-	case lease.RequestExpose:
-		return witnessv1.Request_REQUEST_EXPOSE
-	case lease.RequestNone:
-	}
-	return witnessv1.Request_REQUEST_UNSPECIFIED
 }
 
 // decodeAnswer converts an answer. It also returns the parts that were not understood, for logging.
@@ -196,7 +95,7 @@ func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 	for _, p := range m.GetPairs() {
 		answer, err := pairAnswer(p, a.Term)
 		if err != nil {
-			problems = append(problems, decodeProblem{pair: transport.LimitText(p.GetPair()), what: err.Error()})
+			problems = append(problems, decodeProblem{pair: wire.LimitText(p.GetPair()), what: err.Error()})
 		}
 		if answer.Pair != "" {
 			answer.Says.ReportInterval = a.ReportInterval
@@ -227,7 +126,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	a := PairAnswer{
 		Pair: m.GetPair(), Name: m.GetName(), Instance: m.GetInstance(), Mute: true, HooksRecorded: m.GetHooksRecorded(),
 	}
-	a.Says = lease.WitnessResponse{Term: term, Name: m.GetName(), Refused: transport.LimitText(m.GetRefused())}
+	a.Says = lease.WitnessResponse{Term: term, Name: m.GetName(), Refused: wire.LimitText(m.GetRefused())}
 	a.IncumbentAge = m.GetIncumbentAge().AsDuration()
 	if m.GetMute() {
 		return a, nil
@@ -249,7 +148,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	a.Mute, a.Says, a.Shared = false, says, sharedOf(m.GetPair(), m.GetShared())
 	a.Drill, a.SettingsCheck = drillOf(m.GetDrill()), decodeSettingsCheck(m.GetSettingsCheck())
 	a.Run = ProgramOrder{
-		Campaign: transport.LimitText(m.GetRun().GetCampaign()), Program: transport.LimitText(m.GetRun().GetProgram()),
+		Campaign: wire.LimitText(m.GetRun().GetCampaign()), Program: wire.LimitText(m.GetRun().GetProgram()),
 	}
 	return a, nil
 }
@@ -282,14 +181,14 @@ func decodePairState(m *witnessv1.PairAnswer) (lease.WitnessResponse, error) {
 	if err != nil {
 		return says, err
 	}
-	says.Revision = lease.Revision(m.GetRevision())
-	says.Epoch = lease.Epoch(m.GetEpoch())
+	says.Revision = protocol.Revision(m.GetRevision())
+	says.Epoch = protocol.Epoch(m.GetEpoch())
 	says.Primary = m.GetPrimary()
 	says.Mirror = m.GetMirror()
 	says.Timing, says.Longest = decodeTiming(m.GetPolicy()), m.GetLongestLease().AsDuration()
 	says.Peer = decodePeer(m.GetPartner())
 	says.Lease = m.GetLease().AsDuration()
-	says.Released = lease.Epoch(m.GetReleased())
+	says.Released = protocol.Epoch(m.GetReleased())
 	says.Restart = m.GetRestart()
 	says.MirrorDrained = m.GetMirrorDrained()
 	says.PartnerIncarnation = m.GetPartnerIncarnation()
@@ -335,12 +234,12 @@ func decodeMode(m witnessv1.Mode) (bool, error) {
 
 // decodeProcedure returns what the running operation requires of the primary. Both hosts receive it: the mirror
 // relays a release request, and refuses leases while they are withheld.
-func decodeProcedure(p *witnessv1.Procedure) (lease.Order, lease.Epoch, error) {
+func decodeProcedure(p *witnessv1.Procedure) (lease.Order, protocol.Epoch, error) {
 	if p == nil {
 		return lease.OrderNone, 0, nil
 	}
 	asked, err := ProcedureOrder(p.GetKind(), p.GetStep())
-	return asked, lease.Epoch(p.GetEpoch()), err
+	return asked, protocol.Epoch(p.GetEpoch()), err
 }
 
 // ProcedureOrder returns what a procedure's step requires of the primary. It knows no reclones and upgrades: the
@@ -407,4 +306,20 @@ func decodePeer(m *witnessv1.Member) lease.Peer {
 		Host: m.GetHost(), Instance: m.GetInstance(), LinkAddress: m.GetLinkAddress(),
 		ServiceAddress: m.GetServiceAddress(), SystemID: m.GetSystemId(),
 	}
+}
+
+func decodeLocalDataOrder(m *witnessv1.PairAnswer) lease.LocalDataOrder {
+	check := m.GetLocalDataCheck()
+	return lease.LocalDataOrder{
+		DisposableTables: m.GetPolicy().GetDisposableTables(), Check: check.GetId(), KeepsSlots: check.GetKeepsSlots(),
+	}
+}
+
+func decodeTask(m *witnessv1.TaskOrder) (protocol.TaskOrder, error) {
+	if _, known := witnessv1.TaskKind_name[int32(m.GetKind())]; !known {
+		return protocol.TaskOrder{}, unknownValue("task", m.GetKind())
+	}
+	return protocol.TaskOrder{
+		Kind: protocol.TaskKind(m.GetKind()), Procedure: wire.LimitText(m.GetProcedure()), Version: m.GetVersion(),
+	}, nil
 }

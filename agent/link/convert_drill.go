@@ -2,7 +2,7 @@ package link
 
 import (
 	"github.com/witnessd/witnessd/agent/drill"
-	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -13,13 +13,13 @@ func drillOf(m *witnessv1.DrillOrder) drill.Order {
 
 func drillState(s drill.State) *witnessv1.DrillState {
 	m := &witnessv1.DrillState{
-		Unable: transport.LimitText(s.Unable), Drill: transport.ToUTF8(s.Drill), Writing: s.Writing, Counted: s.Counted,
-		Trouble: transport.LimitText(s.Trouble),
+		Unable: wire.LimitText(s.Unable), Drill: wire.ToUTF8(s.Drill), Writing: s.Writing, Counted: s.Counted,
+		Trouble: wire.LimitText(s.Trouble),
 		Rows:    uint64(s.Result.Rows), Lost: uint64(s.Result.Lost), Twice: uint64(s.Result.Twice),
-		Loss: transport.EncodeDuration(s.Result.Loss),
+		Loss: wire.EncodeDuration(s.Result.Loss),
 	}
 	for _, o := range s.Result.Outages {
-		m.Outages = append(m.Outages, transport.EncodeDuration(o))
+		m.Outages = append(m.Outages, wire.EncodeDuration(o))
 	}
 	return m
 }

@@ -2,41 +2,11 @@ package link
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link/transport"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
-
-// ReplicaLag holds ages at the time of a replica's report, on its own clock. Zero means unknown.
-type ReplicaLag struct {
-	Replayed time.Duration // readers see every commit that is older than this
-	Missing  time.Duration // the oldest commit that it is known to lack on disk is at least this old; 0 also if none
-	Contact  time.Duration // since the primary's agent last reported that it accepts writes
-}
-
-func encodeLag(l ReplicaLag) *witnessv1.ReplicaLag {
-	if l == (ReplicaLag{}) {
-		return nil
-	}
-	return &witnessv1.ReplicaLag{
-		Replayed: transport.EncodeDuration(l.Replayed), Missing: transport.EncodeDuration(l.Missing),
-		Contact: transport.EncodeDuration(l.Contact),
-	}
-}
-
-// encodeRoster omits the addresses, which each host announces itself.
-func encodeRoster(r *lease.Roster) []*witnessv1.Replica {
-	var out []*witnessv1.Replica
-	for _, h := range r.All() {
-		out = append(out, &witnessv1.Replica{
-			Member: &witnessv1.Member{Host: transport.ToUTF8(h.Host), Instance: transport.ToUTF8(h.Instance)},
-			Spare:  h.Spare, Delay: transport.EncodeDuration(h.Delay),
-		})
-	}
-	return out
-}
 
 func decodeRoster(list []*witnessv1.Replica) *lease.Roster {
 	if len(list) == 0 {
@@ -47,17 +17,6 @@ func decodeRoster(list []*witnessv1.Replica) *lease.Roster {
 		roster[i] = lease.Host{Peer: decodePeer(m.GetMember()), Spare: m.GetSpare(), Delay: m.GetDelay().AsDuration()}
 	}
 	return &roster
-}
-
-func encodeSiteRequest(r lease.SiteRequest) witnessv1.SiteRequest {
-	switch r {
-	case lease.SiteRequestArm:
-		return witnessv1.SiteRequest_SITE_REQUEST_ARM
-	case lease.SiteRequestDisarm:
-		return witnessv1.SiteRequest_SITE_REQUEST_DISARM
-	case lease.SiteRequestNone:
-	}
-	return witnessv1.SiteRequest_SITE_REQUEST_UNSPECIFIED
 }
 
 func decodeSiteOrder(m *witnessv1.PairAnswer) lease.SiteOrder {

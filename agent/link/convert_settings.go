@@ -2,8 +2,8 @@ package link
 
 import (
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/link/transport"
 	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -53,7 +53,7 @@ func encodeSettingsCheck(r *protocol.SettingsResult) *witnessv1.SettingsCheckRes
 func limitTexts(list []string) []string {
 	out := make([]string, len(list))
 	for i, t := range list {
-		out[i] = transport.LimitText(t)
+		out[i] = wire.LimitText(t)
 	}
 	return out
 }

@@ -15,6 +15,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/protocol"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -104,7 +106,6 @@ func unsetFields(m protoreflect.Message) []string {
 func TestHeartbeatIsWhole(t *testing.T) {
 	var h Heartbeat
 	fillFields(reflect.ValueOf(&h).Elem())
-	h.Pairs[0].Calm = false
 	m := heartbeatRequest(h).GetHeartbeat()
 	m.Same = []*witnessv1.Pulse{{Promise: 1, ServesFor: 1, Position: 1, MirrorFlushed: 1, Replayed: 1}} // no longer sent
 	m.GetPairs()[0].GetEngine().GetWarnings()[0].Host = "filled in by the witness"
@@ -140,7 +141,7 @@ func onlyHere(field string) bool {
 		field == "Engine.Unfenced" || field == "Engine.Waiting" ||
 		field == "Engine.CanceledWaits" || field == "Engine.CanceledOffset" || // which are in Marks
 		strings.HasPrefix(field, "Engine.Confirmed.") || field == "Engine.UsedTimeline" || // which are in Marks
-		field == "Calm" || field == "Engine.Refused" // which is in the warning, too
+		field == "Engine.Refused" // which is in the warning, too
 }
 
 // visitLeaves calls visit with each non-struct field of a struct, recursively.
@@ -189,7 +190,7 @@ func TestNoFieldOfSaysIsForgotten(t *testing.T) {
 // TestNoFieldOfTheRecordIsForgotten: every field that hold needs from the witness is converted.
 func TestNoFieldOfTheRecordIsForgotten(t *testing.T) {
 	got, problems := decodeAnswer(&witnessv1.Answer{
-		Term: 7, ReportInterval: transport.EncodeDuration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
+		Term: 7, ReportInterval: wire.EncodeDuration(time.Second), Pairs: []*witnessv1.PairAnswer{goodAnswer()},
 	})
 	if len(problems) > 0 {
 		t.Fatal(problems)
@@ -328,20 +329,20 @@ func TestSaysThereAndBack(t *testing.T) {
 			Following: rapid.Bool().Draw(t, "following"), Promotable: rapid.Bool().Draw(t, "promotable"),
 			Replayed: rapid.Uint64().Draw(t, "replayed"),
 			Shown: lease.Shown{
-				NotPromotable: rapid.StringN(0, -1, transport.MaxText).Draw(t, "why not"),
-				Step:          rapid.StringN(0, -1, transport.MaxText).Draw(t, "step"),
+				NotPromotable: rapid.StringN(0, -1, wire.MaxText).Draw(t, "why not"),
+				Step:          rapid.StringN(0, -1, wire.MaxText).Draw(t, "step"),
 			},
 		}
 	})
 	says := rapid.Custom(func(t *rapid.T) lease.PartnerMessage {
 		return lease.PartnerMessage{
-			Pair: rapid.String().Draw(t, "pair"), Epoch: lease.Epoch(rapid.Uint64().Draw(t, "epoch")),
+			Pair: rapid.String().Draw(t, "pair"), Epoch: protocol.Epoch(rapid.Uint64().Draw(t, "epoch")),
 			Primary:  rapid.String().Draw(t, "primary"),
-			Revision: lease.Revision(rapid.Uint64().Draw(t, "revision")),
-			Longest:  length.Draw(t, "longest"), Released: lease.Epoch(rapid.Uint64().Draw(t, "released")),
+			Revision: protocol.Revision(rapid.Uint64().Draw(t, "revision")),
+			Longest:  length.Draw(t, "longest"), Released: protocol.Epoch(rapid.Uint64().Draw(t, "released")),
 			ReleasedEverything: rapid.Bool().Draw(t, "everything"), AskLease: rapid.Bool().Draw(t, "ask"),
-			Lease: length.Draw(t, "lease"), Refused: rapid.StringN(0, -1, transport.MaxText).Draw(t, "refused"),
-			ReleaseAsked: lease.Epoch(rapid.Uint64().Draw(t, "release asked")), Engine: engine.Draw(t, "engine"),
+			Lease: length.Draw(t, "lease"), Refused: rapid.StringN(0, -1, wire.MaxText).Draw(t, "refused"),
+			ReleaseAsked: protocol.Epoch(rapid.Uint64().Draw(t, "release asked")), Engine: engine.Draw(t, "engine"),
 			PausesPoolers: rapid.Bool().Draw(t, "pauses"),
 			GateAddress:   rapid.StringN(0, -1, transport.MaxAddress).Draw(t, "gate"), Serving: rapid.Bool().Draw(t, "serving"),
 		}
@@ -367,10 +368,10 @@ func TestReportKeepsItsValues(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := PairReport{OtherRight: rapid.Bool().Draw(t, "other"), FenceLevel: rapid.String().Draw(t, "fence")}
 		p.Pair = rapid.String().Draw(t, "pair")
-		p.Epoch = lease.Epoch(rapid.Uint64().Draw(t, "epoch"))
+		p.Epoch = protocol.Epoch(rapid.Uint64().Draw(t, "epoch"))
 		p.Promise = time.Duration(rapid.Int64().Draw(t, "promise"))
 		p.ServesFor = time.Duration(rapid.Int64Min(-1).Draw(t, "serves for"))
-		p.Request = lease.Request(rapid.IntRange(0, 2).Draw(t, "request"))
+		p.Request = protocol.Request(rapid.IntRange(0, 2).Draw(t, "request"))
 		m := pairReport(p)
 		if m.GetPair() != p.Pair || m.GetEpoch() != uint64(p.Epoch) || m.GetOtherRight() != p.OtherRight ||
 			m.GetPromise().AsDuration() != p.Promise || m.GetServesFor().AsDuration() != p.ServesFor ||
@@ -391,15 +392,15 @@ func TestEndlessRight(t *testing.T) {
 // TestText: a database's messages may have any encoding and length.
 func TestText(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := string(rapid.SliceOfN(rapid.Byte(), 0, 3*transport.MaxText).Draw(t, "bytes"))
-		got := transport.LimitText(s)
-		if !utf8.ValidString(got) || len(got) > transport.MaxText {
+		s := string(rapid.SliceOfN(rapid.Byte(), 0, 3*wire.MaxText).Draw(t, "bytes"))
+		got := wire.LimitText(s)
+		if !utf8.ValidString(got) || len(got) > wire.MaxText {
 			t.Errorf("%d bytes became %q", len(s), got)
 		}
 	})
-	if got, want := transport.LimitText("x"+strings.Repeat("é", transport.MaxText)),
-		"x"+strings.Repeat("é", transport.MaxText/2-1); got != want {
-		t.Errorf("truncated to %d bytes, want %d whole characters", len(got), transport.MaxText/2)
+	if got, want := wire.LimitText("x"+strings.Repeat("é", wire.MaxText)),
+		"x"+strings.Repeat("é", wire.MaxText/2-1); got != want {
+		t.Errorf("truncated to %d bytes, want %d whole characters", len(got), wire.MaxText/2)
 	}
 	latin := "connexion refus\xe9e"
 	m := heartbeatRequest(Heartbeat{Pairs: []PairReport{{Report: lease.Report{

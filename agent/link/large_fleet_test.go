@@ -96,8 +96,8 @@ func TestDialWhenUnanswered(t *testing.T) {
 		report   lease.Report
 		from, to time.Duration
 	}{
-		"calm":         {lease.Report{Epoch: 1, Calm: true}, 25 * time.Second, 112 * time.Second},
-		"clients wait": {lease.Report{Epoch: 1, AskLease: true}, 0, 17 * time.Second},
+		"calm":         {lease.Report{Epoch: 1}, 25 * time.Second, 112 * time.Second},
+		"clients wait": {lease.Report{Epoch: 1, AskLease: true, Urgent: true}, 0, 17 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t)
@@ -145,7 +145,7 @@ func TestBothNodesVanish(t *testing.T) {
 
 // primaryNeedingLease is a primary that stops unless the witness answers.
 func primaryNeedingLease() []link.PairReport {
-	return []link.PairReport{{Report: lease.Report{Known: true, Epoch: 1, AskLease: true}}}
+	return []link.PairReport{{Report: lease.Report{FileKnown: true, Urgent: true, Epoch: 1, AskLease: true}}}
 }
 
 // TestFirstUrgentReportGoesByBothSessions: one of them may have died during the long interval.

@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/agent/routing/vip"
 	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // host is one host's Partners and its recorded callbacks.
@@ -92,7 +93,7 @@ func epochs(says []lease.PartnerMessage) string {
 
 // sendRequest sends a request whose epoch equals its sequence, to identify it.
 func (h *host) sendRequest(partner string, sequence uint64) {
-	h.Send(partner, sequence, []lease.PartnerMessage{{Pair: "p-1", Epoch: lease.Epoch(sequence)}})
+	h.Send(partner, sequence, []lease.PartnerMessage{{Pair: "p-1", Epoch: protocol.Epoch(sequence)}})
 	synctest.Wait()
 }
 

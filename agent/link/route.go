@@ -58,7 +58,7 @@ func (w *Witness) routeLocked(h *Heartbeat, overdue bool) *session {
 // needsLease reports whether a primary on the host may stop, or a vote may expire, unless the witness answers.
 func (h *Heartbeat) needsLease() bool {
 	for i := range h.Pairs {
-		if r := &h.Pairs[i]; r.AskLease && !r.Calm {
+		if r := &h.Pairs[i]; r.AskLease && r.Urgent {
 			return true
 		}
 	}
@@ -68,11 +68,9 @@ func (h *Heartbeat) needsLease() bool {
 // isIdle reports whether the heartbeat announces a long interval, and nothing on the host is urgent.
 func (h *Heartbeat) isIdle() bool {
 	for i := range h.Pairs {
-		if r := &h.Pairs[i]; r.isUrgent() {
+		if h.Pairs[i].Urgent {
 			return false
 		}
 	}
 	return h.ReportInterval > 0 && h.Cluster == nil
 }
-
-func (r *PairReport) isUrgent() bool { return r.Known && !r.Calm }

@@ -17,8 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/routing/vip"
 	"github.com/witnessd/witnessd/internal/identity"
 	"github.com/witnessd/witnessd/internal/protocol"
-	"github.com/witnessd/witnessd/internal/protocol/lineage"
-	"github.com/witnessd/witnessd/internal/protocol/timing"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -53,46 +52,19 @@ type WitnessOptions struct {
 	OnState func(SessionState)
 }
 
-// PairReport is one instance's part of a heartbeat.
+// PairReport is one instance's part of a heartbeat: the report, and the state of the agent's other parts, each in the
+// type of the part that produces it.
 type PairReport struct {
 	lease.Report
-	Member     Member
-	OtherRight bool   // a lease is still held or granted under another pair ID (rule R16)
-	FenceLevel string // the strongest active level
-	FenceNote  string // why no stronger level is active, and the remedy
-	Watchdog   bool   // kills the agent, or resets the host, when the agent hangs
+	Member Member
 	// Hooks are the hook results that the witness has not confirmed, oldest first. The caller limits their number.
-	Hooks  []hook.Result
-	Shared engine.SharedState // the result of applying shared settings
-	Drill  drill.State
-	// Addresses are the instance's virtual IPs.
-	Addresses []vip.Address
-	Program   ProgramState
-
-	Lag           ReplicaLag
-	StopsIfFrozen bool // a watchdog stops the database within one lease if the agent hangs
-
-	CanReclone, CanUpgrade bool // the engine has these capabilities
-
-	Delays       timing.Delays // for display only
-	GateSessions uint32        // open client connections at the gate; for display only
-
-	GateAddress string // where clients reach the gate; empty if there is none
-	SessionsCut SessionsCut
-	Checkpoint  protocol.TaskCheckpoint
-
-	Starting    bool            // the agent has yet to find out what the database is doing
-	Risks       []lease.Warning // what a guarantee needs and the host lacks; no operation is refused for them
-	Examination lineage.Examination
-
+	Hooks         []hook.Result
+	Shared        engine.SharedState // the result of applying shared settings
+	Drill         drill.State
+	Addresses     []vip.Address // the instance's virtual IPs
+	Program       ProgramState
+	Risks         []lease.Warning          // what a guarantee needs and the host lacks; no operation is refused for them
 	SettingsCheck *protocol.SettingsResult // of the dry run that the witness asks for, or nil
-	LocalData     *LocalData               // nil if the engine has none
-}
-
-// SessionsCut counts the client sessions that the handover of an epoch has ended. It is zero if that is unknown.
-type SessionsCut struct {
-	Epoch          lease.Epoch
-	Sessions, Busy uint32
 }
 
 // ProgramOrder asks for a program by its name in this host's configuration. It is run once for each campaign.
@@ -215,9 +187,9 @@ func NewWitness(o WitnessOptions) *Witness {
 	return &Witness{
 		options: o,
 		hello: &witnessv1.SessionRequest{Message: &witnessv1.SessionRequest_Hello{Hello: &witnessv1.Hello{
-			Host: transport.ToUTF8(o.Host), AgentId: transport.ToUTF8(o.AgentID), Start: transport.ToUTF8(o.Start),
-			Version:     transport.ToUTF8(o.Version),
-			HttpAddress: transport.ToUTF8(o.HTTPAddress), Incarnation: transport.ToUTF8(o.Incarnation),
+			Host: wire.ToUTF8(o.Host), AgentId: wire.ToUTF8(o.AgentID), Start: wire.ToUTF8(o.Start),
+			Version:     wire.ToUTF8(o.Version),
+			HttpAddress: wire.ToUTF8(o.HTTPAddress), Incarnation: wire.ToUTF8(o.Incarnation),
 		}}},
 		problems: problemLog{log: o.Logger},
 		welcomes: transport.NewOutbox[struct{}](),

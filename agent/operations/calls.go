@@ -20,11 +20,11 @@ type operation struct {
 	ctx      context.Context
 	id       uint64
 	op       lease.Op
-	epoch    lease.Epoch
+	epoch    protocol.Epoch
 	peer     engine.Peer
 	task     protocol.TaskOrder
-	ownData  bool        // see hasOwnData
-	followed lease.Epoch // as in the epoch file
+	ownData  bool           // see hasOwnData
+	followed protocol.Epoch // as in the epoch file
 	handOver HandOverFunc
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // stage is the progress of a planned handover as clients see it, while the database still accepts writes.
@@ -46,7 +47,7 @@ func (r *Router) enterStage(s stage) {
 // handover is one operation that hands the database over.
 type handover struct {
 	id      uint64
-	epoch   lease.Epoch
+	epoch   protocol.Epoch
 	inPlace bool // see lease.Do.InPlace
 	peer    engine.Peer
 	// notice runs the hooks that precede a handover, and waits for them.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // drainClients pauses the poolers before a handover stops the database, and counts the sessions that remain. Only a
@@ -26,7 +26,7 @@ func (r *Router) drainClients(ctx context.Context, op handover) error {
 		r.o.Log.WarnContext(ctx, "cannot count the sessions that the switchover cuts", "error", err)
 		return nil
 	}
-	cut := link.SessionsCut{Epoch: op.epoch, Sessions: uint32(len(sessions))}
+	cut := protocol.SessionsCut{Epoch: op.epoch, Sessions: uint32(len(sessions))}
 	for _, s := range sessions {
 		if s.Busy {
 			cut.Busy++
@@ -64,9 +64,9 @@ func (r *Router) finishTransactions(ctx context.Context) {
 }
 
 // sessionsCut returns what the last handover has cut.
-func (r *Router) sessionsCut() link.SessionsCut {
+func (r *Router) sessionsCut() protocol.SessionsCut {
 	if cut := r.cut.Load(); cut != nil {
 		return *cut
 	}
-	return link.SessionsCut{}
+	return protocol.SessionsCut{}
 }

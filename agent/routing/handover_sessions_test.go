@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/lease"
-	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/routing/pooler"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // fixedSessions is an engine whose transactions all finish if they get time. Without sessions, it cannot list them.
@@ -61,12 +61,12 @@ func TestDrainClients(t *testing.T) {
 		drain, switchover, refused bool
 		direct                     bool
 		sessions                   []engine.ClientSession
-		want                       link.SessionsCut
+		want                       protocol.SessionsCut
 	}{
 		"drain refuses a switchover": {drain: true, switchover: true, refused: true},
 		"a shutdown proceeds":        {drain: true},
-		"without drain it cuts":      {switchover: true, sessions: busy, want: link.SessionsCut{Epoch: 4, Sessions: 1, Busy: 1}},
-		"without a pooler it waits":  {switchover: true, direct: true, sessions: busy, want: link.SessionsCut{Epoch: 4, Sessions: 1}},
+		"without drain it cuts":      {switchover: true, sessions: busy, want: protocol.SessionsCut{Epoch: 4, Sessions: 1, Busy: 1}},
+		"without a pooler it waits":  {switchover: true, direct: true, sessions: busy, want: protocol.SessionsCut{Epoch: 4, Sessions: 1}},
 		"a failed count is unknown":  {switchover: true},
 	} {
 		r := newPooledRouter(t, c.drain)

@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Clients are unaffected while a handover is prepared. Gates, partners and load balancers are told just
@@ -40,7 +41,7 @@ func TestServed(t *testing.T) {
 	const old, next = "db1", "db2"
 	serves := lease.Status{Serving: true}
 	for name, c := range map[string]struct {
-		epoch   lease.Epoch
+		epoch   protocol.Epoch
 		primary string
 		status  lease.Status
 		partner partnerStatus

@@ -11,7 +11,6 @@ import (
 	"github.com/witnessd/witnessd/agent/background"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/lease"
-	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/internal/protocol"
 )
 
@@ -51,7 +50,7 @@ type localDataChecker struct {
 	mu      sync.Mutex
 	subject subject
 	looking bool
-	result  link.LocalData
+	result  protocol.LocalData
 	ended   lease.Instant // when the last look ended
 	due     lease.Instant // of the next periodic look
 }
@@ -59,7 +58,7 @@ type localDataChecker struct {
 // subject is what a result is valid for.
 type subject struct {
 	lease.LocalDataOrder
-	epoch lease.Epoch
+	epoch protocol.Epoch
 }
 
 // newLocalDataChecker returns a checker that does nothing before Update.
@@ -95,7 +94,7 @@ func (c *localDataChecker) follow(ctx context.Context, of subject, applies bool,
 		c.job.Cancel()
 		c.subject = of
 		c.looking = false
-		c.result = link.LocalData{}
+		c.result = protocol.LocalData{}
 		c.due = now
 	}
 	if !applies || c.looking || c.result.Check != "" || now < c.due {
@@ -132,7 +131,10 @@ func (c *localDataChecker) look(ctx context.Context, of subject, mirror string) 
 	defer cancel()
 	began := c.o.Clock()
 	found, err := c.lister.ListLocalData(limited, q)
-	result := link.LocalData{LocalData: found, DisposableTables: of.DisposableTables, Check: of.Check}
+	result := protocol.LocalData{
+		Tables: found.Tables, Slots: found.Slots, Incomplete: found.Incomplete, HasUnlogged: found.HasUnlogged,
+		DisposableTables: of.DisposableTables, Check: of.Check,
+	}
 	if err != nil {
 		result.Err = engine.OneLine(err.Error())
 	}
@@ -158,7 +160,7 @@ func (c *localDataChecker) look(ctx context.Context, of subject, mirror string) 
 }
 
 // Result returns the latest result for a report, or nil if the engine has no local data.
-func (c *localDataChecker) Result() *link.LocalData {
+func (c *localDataChecker) Result() *protocol.LocalData {
 	if c.lister == nil {
 		return nil
 	}

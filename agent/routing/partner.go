@@ -1,12 +1,15 @@
 package routing
 
-import "github.com/witnessd/witnessd/agent/lease"
+import (
+	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
+)
 
 // partnerStatus is the part of the partner's latest message that affects client routing. The loop owns it.
 type partnerStatus struct {
 	engine   lease.Observation
 	at       lease.Instant // when it was received; 0: never
-	epoch    lease.Epoch
+	epoch    protocol.Epoch
 	gate     string        // address of the partner's gate
 	serving  bool          // the partner accepts writes
 	servedAt lease.Instant // when it last reported that; 0: never

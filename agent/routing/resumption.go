@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // minResumeTimeout is how long a restarted agent may take to confirm its role, unless the lease is longer.
@@ -15,9 +16,9 @@ const minResumeTimeout = 5 * time.Second
 // served on that presumption: clients and load balancers only wait instead of being turned away. It ends for good at
 // the first sign of a change. The loop owns it.
 type resumption struct {
-	epoch     lease.Epoch   // at the start; 0: the resumption has ended
-	leaseEnd  lease.Instant // of a primary, at the previous update
-	confirmed bool          // the role has been observed
+	epoch     protocol.Epoch // at the start; 0: the resumption has ended
+	leaseEnd  lease.Instant  // of a primary, at the previous update
+	confirmed bool           // the role has been observed
 }
 
 func newResumption(s *lease.State, now lease.Instant) resumption {

@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/routing/pooler"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/sys/clock"
 	"github.com/witnessd/witnessd/internal/sys/resolver"
 )
@@ -58,11 +59,11 @@ type Router struct {
 	closing   atomic.Bool
 	accepting bool // acceptsClients at the previous update
 
-	localData     *localDataChecker                // what a handover would discard
-	stage         atomic.Int32                     // of the planned handover in progress
-	cut           atomic.Pointer[link.SessionsCut] // by the last handover; nil if unknown
-	pausesPoolers bool                             // see announcePause
-	begun         lease.Epoch                      // the latest epoch seen by resumePoolers
+	localData     *localDataChecker                    // what a handover would discard
+	stage         atomic.Int32                         // of the planned handover in progress
+	cut           atomic.Pointer[protocol.SessionsCut] // by the last handover; nil if unknown
+	pausesPoolers bool                                 // see announcePause
+	begun         protocol.Epoch                       // the latest epoch seen by resumePoolers
 
 	resume resumption
 	// suspended applies rule R30 to the gate's inherited sessions alone. It is nil if none are waiting.

@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/routing/vip"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 func atSecond(n uint64) lease.Instant { return lease.Instant(time.Duration(n) * time.Second) }
@@ -28,7 +29,7 @@ func newRouter(t *testing.T, c config.Instance, eng engine.Engine) *Router {
 }
 
 // stateOf returns the state of a host in an epoch. Its partner is the other one of db1 and db2.
-func stateOf(self string, epoch lease.Epoch, primary string) *lease.State {
+func stateOf(self string, epoch protocol.Epoch, primary string) *lease.State {
 	partner := lease.Peer{Host: map[string]string{"db1": "db2", "db2": "db1"}[self]}
 	return &lease.State{Self: self, File: lease.File{Pair: "p", Epoch: epoch, Primary: primary, Peer: partner}}
 }

@@ -7,15 +7,16 @@ import (
 
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
 // Barred determines, with the epoch file, from which other databases a primary's kernel fence bars local programs.
 type Barred struct {
 	// Confirmed are the hosts that have acknowledged this host as their primary, which it has been up to Epoch.
-	Confirmed []string    `json:"confirmed,omitempty"`
-	Epoch     lease.Epoch `json:"epoch,omitempty"`
-	Departed  []Departed  `json:"departed,omitempty"` // oldest first
+	Confirmed []string       `json:"confirmed,omitempty"`
+	Epoch     protocol.Epoch `json:"epoch,omitempty"`
+	Departed  []Departed     `json:"departed,omitempty"` // oldest first
 }
 
 // Departed is a host that has left the pair, and may not know it.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
@@ -30,24 +31,24 @@ type storedEpoch struct {
 
 // epochContent gives lease.File stable names on disk.
 type epochContent struct {
-	Pair               string         `json:"pair"`
-	Name               string         `json:"name"`
-	Epoch              lease.Epoch    `json:"epoch"`
-	Primary            string         `json:"primary"`
-	Mirror             string         `json:"mirror"`
-	Revision           lease.Revision `json:"revision"`
-	Longest            time.Duration  `json:"longest_lease_ns"`
-	Released           lease.Epoch    `json:"released"`
-	ReleasedEverything bool           `json:"released_everything"`
-	Timing             lease.Timing   `json:"timing"`
-	Peer               lease.Peer     `json:"peer"`
-	Override           bool           `json:"override,omitempty"`
-	Duplicate          bool           `json:"duplicate,omitempty"`
-	Recloned           string         `json:"recloned,omitempty"`
-	Data               lease.DataFile `json:"data,omitzero"`
-	Hosts              *lease.Roster  `json:"hosts,omitempty"`
-	Followed           lease.Epoch    `json:"followed,omitempty"`
-	Site               lease.SiteFile `json:"site,omitzero"`
+	Pair               string            `json:"pair"`
+	Name               string            `json:"name"`
+	Epoch              protocol.Epoch    `json:"epoch"`
+	Primary            string            `json:"primary"`
+	Mirror             string            `json:"mirror"`
+	Revision           protocol.Revision `json:"revision"`
+	Longest            time.Duration     `json:"longest_lease_ns"`
+	Released           protocol.Epoch    `json:"released"`
+	ReleasedEverything bool              `json:"released_everything"`
+	Timing             lease.Timing      `json:"timing"`
+	Peer               lease.Peer        `json:"peer"`
+	Override           bool              `json:"override,omitempty"`
+	Duplicate          bool              `json:"duplicate,omitempty"`
+	Recloned           string            `json:"recloned,omitempty"`
+	Data               lease.DataFile    `json:"data,omitzero"`
+	Hosts              *lease.Roster     `json:"hosts,omitempty"`
+	Followed           protocol.Epoch    `json:"followed,omitempty"`
+	Site               lease.SiteFile    `json:"site,omitzero"`
 }
 
 // A file has rosterFormat only while its pair has replicas. An older agent must refuse such a file, because it would

@@ -7,6 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/internal/agentfile"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/sys/filesys"
 )
 
@@ -19,10 +20,10 @@ type MarkFile struct {
 }
 
 type storedMark struct {
-	Boot    string        `json:"boot"`
-	Epoch   lease.Epoch   `json:"epoch"`
-	Until   lease.Instant `json:"until_boottime_ns"`
-	Endless bool          `json:"endless"`
+	Boot    string         `json:"boot"`
+	Epoch   protocol.Epoch `json:"epoch"`
+	Until   lease.Instant  `json:"until_boottime_ns"`
+	Endless bool           `json:"endless"`
 }
 
 // Load returns the mark of this boot, or none.

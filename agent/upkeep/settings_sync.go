@@ -163,7 +163,7 @@ func (s *settingsSync) applySettings(ctx context.Context, instance engine.Sharin
 		state.Revision = want.Revision
 	}
 	if s.storeResult(pair, want, state) {
-		s.log.InfoContext(ctx, "applied shared settings", "revision", lease.Revision(state.Revision),
+		s.log.InfoContext(ctx, "applied shared settings", "revision", protocol.Revision(state.Revision),
 			"refused", strings.Join(state.Refused, "; "))
 		s.changed()
 	}

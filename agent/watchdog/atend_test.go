@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // countingEngine is a database that only records its fences.
@@ -54,7 +55,7 @@ func TestAtEnd(t *testing.T) {
 	other.Primary = "b"
 	forming := file
 	forming.Epoch, forming.Primary = 0, ""
-	mark := func(epoch lease.Epoch, until time.Duration) *lease.Renew {
+	mark := func(epoch protocol.Epoch, until time.Duration) *lease.Renew {
 		return &lease.Renew{Epoch: epoch, Until: lease.Instant(until)}
 	}
 	for name, c := range map[string]struct {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -12,7 +13,7 @@ import (
 // lagBehind leaves s 300 bytes behind the lost primary, and t 100 bytes or two seconds.
 func lagBehind(rep *pair.Report) {
 	rep.Engine.Position -= map[pair.HostID]uint64{"s": 300, "t": 100}[rep.Host]
-	rep.Lag = pair.ReplicaLag{Contact: time.Second, Missing: 3 * time.Second}
+	rep.Lag = protocol.ReplicaLag{Contact: time.Second, Missing: 3 * time.Second}
 }
 
 func TestSiteFailoverPromotesTheFurthestReplicasAtOnce(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -72,7 +73,7 @@ func (f *sites) buildReport(r pair.Record, h pair.HostID) pair.Report {
 	rep := pair.Report{
 		Host: h, Sequence: uint64(f.now), TermHeard: f.term, Epoch: r.Epoch, Revision: r.Revision, Followed: r.Epoch,
 		RequestRevision: r.Revision, HearsPartner: linked, PrimaryPosition: 1000, Serving: h == r.Primary,
-		Sole: r.Right == pair.RightSole, Lag: pair.ReplicaLag{Replayed: time.Second},
+		Sole: r.Right == pair.RightSole, Lag: protocol.ReplicaLag{Replayed: time.Second},
 		Engine: pair.Engine{Following: linked && h != r.Primary, Promotable: true, Position: 1000, Run: fmt.Sprint(f.now)},
 	}
 	_, rep.Drained = campaign.Drained(append(f.all, f.c))[h]
@@ -83,9 +84,9 @@ func (f *sites) buildReport(r pair.Record, h pair.HostID) pair.Report {
 	case step == pair.StepRelease:
 		rep.Serving, rep.Released, rep.ReleasedEverything = false, r.Epoch, linked
 	case expose && !rep.Sole:
-		rep.Request = pair.RequestExpose
+		rep.Request = protocol.RequestExpose
 	case !expose && rep.Sole && r.Mode == pair.ModeAutomatic:
-		rep.Request = pair.RequestArm
+		rep.Request = protocol.RequestArm
 	}
 	return rep
 }

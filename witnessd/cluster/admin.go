@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/corosync/vote"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -83,7 +84,7 @@ func (q Set) planCommand(m *moment) (*Command, *pair.Refusal) {
 // Force gives the vote to the partner of a host that the operator states to be off (rule R14).
 type Force struct {
 	HostOff pair.HostID
-	Epoch   pair.Epoch // the epoch that the operator saw
+	Epoch   protocol.Epoch // the epoch that the operator saw
 }
 
 func (q Force) planCommand(m *moment) (*Command, *pair.Refusal) {

@@ -25,6 +25,7 @@ import (
 	"slices"
 
 	"github.com/witnessd/witnessd/internal/corosync/vote"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -58,13 +59,13 @@ type Record struct {
 	Labels   []string // read-only
 	Handover Handover
 	Nodes    [2]Node
-	Revision pair.Revision
+	Revision protocol.Revision
 	Removed  bool
 
 	// Verified is false while the witness does not know where the vote is: at first, and after a restore (rule C6).
 	Verified bool
-	Epoch    pair.Epoch // rises whenever the vote moves
-	Since    int64      // when the epoch began, in wall-clock milliseconds
+	Epoch    protocol.Epoch // rises whenever the vote moves
+	Since    int64          // when the epoch began, in wall-clock milliseconds
 	// Holder is the host that has the vote alone, in Ring and as Incarnation. Empty: the nodes share the vote.
 	Holder      pair.HostID
 	Incarnation string
@@ -132,7 +133,7 @@ func (r Record) Restored(generation uint64) Record {
 		r = r.withHolder("", "", vote.Ring{})
 	}
 	r.Verified = false
-	r.Revision = pair.NewRevision(generation)
+	r.Revision = protocol.NewRevision(generation)
 	return r
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/admission"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -14,8 +15,8 @@ import (
 type AdminRequest struct {
 	Pair string // name or id
 	// Revision and Epoch are the values that the operator expects. Zero matches any value.
-	Revision pair.Revision
-	Epoch    pair.Epoch
+	Revision protocol.Revision
+	Epoch    protocol.Epoch
 	// Limits are the caller's labels. The request may affect only pairs that have all of them.
 	Limits []string
 	Wish   pair.AdminRequest
@@ -24,15 +25,15 @@ type AdminRequest struct {
 // Reply is the result of an admin request.
 type Reply struct {
 	Live      PairSnapshot
-	Procedure string        // id of the procedure that was started; else empty
-	Created   bool          // Create: the pair is new
-	BasedOn   pair.Revision // the revision that the request was evaluated on; also set after a refusal
+	Procedure string            // id of the procedure that was started; else empty
+	Created   bool              // Create: the pair is new
+	BasedOn   protocol.Revision // the revision that the request was evaluated on; also set after a refusal
 }
 
 // adminCall is an admin request whose caller waits for the result.
 type adminCall struct {
 	token   uint64
-	basedOn pair.Revision
+	basedOn protocol.Revision
 	handle  func(*adminCall)
 	claimed atomic.Bool      // by the loop to run it, or by the caller to cancel it
 	done    chan adminResult // capacity 1

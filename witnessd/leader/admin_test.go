@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -62,7 +63,7 @@ func TestAsk(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		ctx := t.Context()
 		r := c.readPair(o, "sales").Record
-		ask := func(revision pair.Revision, epoch pair.Epoch, adminRequest pair.AdminRequest) error {
+		ask := func(revision protocol.Revision, epoch protocol.Epoch, adminRequest pair.AdminRequest) error {
 			_, err := o.Ask(ctx, leader.AdminRequest{Pair: "sales", Revision: revision, Epoch: epoch, Wish: adminRequest})
 			return err
 		}
@@ -163,7 +164,7 @@ func TestFencing(t *testing.T) {
 					return tt.result
 				}
 				runAndSettle(func() {
-					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, r.Revision })
 				})
 				time.Sleep(4 * time.Second) // a stops reporting while its right is sole
 				runAndSettle(func() { b.sendHeartbeat(nil) })

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -12,9 +13,9 @@ import (
 
 // TestUnlistedHostSupersedesBreakGlass restores a backup that lacks s, which took over after a had broken glass.
 func TestUnlistedHostSupersedesBreakGlass(t *testing.T) {
-	for name, hosts := range map[string]*pair.Replicas{
+	for name, hosts := range map[string][]protocol.EpochHost{
 		"without replicas": nil,
-		"with replicas":    {{Member: pair.Member{Host: "s", Instance: "db"}}},
+		"with replicas":    {{Host: "s", Instance: "db"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

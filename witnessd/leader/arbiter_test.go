@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -23,10 +24,10 @@ func newArmedPair(t *testing.T) (c *testLeader, o *leader.Term, a, b *agent) {
 	runAndSettle(func() { a.sendHeartbeat(nil); b.sendHeartbeat(nil) })
 	runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.AskLease = true }); b.sendHeartbeat(nil) })
 	runAndSettle(func() {
-		a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision })
+		a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestArm, r.Revision })
 	})
 	runAndSettle(func() {
-		a.sendHeartbeat(func(r *pair.Report) { r.Request, r.Serving = pair.RequestNone, true })
+		a.sendHeartbeat(func(r *pair.Report) { r.Request, r.Serving = protocol.RequestNone, true })
 		b.sendHeartbeat(nil)
 	})
 	if r := c.readPair(o, "sales").Record; r.Epoch != 1 || r.Right != pair.RightLeased {
@@ -197,7 +198,7 @@ func TestReleasePromotesAtOnce(t *testing.T) {
 func TestExposureInItsAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _ := newArmedPair(t)
-		expose := func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision }
+		expose := func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, r.Revision }
 		c.log.set(func() { c.log.delay = 50 * time.Millisecond })
 		before := len(a.answers)
 		runAndSettle(func() { a.sendHeartbeat(expose) })
@@ -206,9 +207,9 @@ func TestExposureInItsAnswer(t *testing.T) {
 		}
 
 		runAndSettle(func() {
-			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision })
+			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestArm, r.Revision })
 		})
-		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Request = pair.RequestNone }) })
+		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.Request = protocol.RequestNone }) })
 		if right := c.readPair(o, "sales").Record.Right; right != pair.RightLeased {
 			t.Fatalf("the pair is not armed again: %v", right)
 		}

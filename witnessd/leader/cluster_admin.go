@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/admission"
 	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -82,7 +83,7 @@ func (t *Term) ReadClusters(ctx context.Context, nameOrID string) ([]ClusterSnap
 // revision on which the request was evaluated, also after a refusal. The ledger must support clusters.
 func (t *Term) ChangeCluster(
 	ctx context.Context, q ClusterRequest,
-) (_ ClusterSnapshot, basedOn pair.Revision, _ error) {
+) (_ ClusterSnapshot, basedOn protocol.Revision, _ error) {
 	r, err := t.runWithFreshReports(ctx, func(call *adminCall) {
 		if err := t.handleClusterRequest(call, q); err != nil {
 			call.sendReply(Reply{}, err)

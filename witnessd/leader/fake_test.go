@@ -306,7 +306,7 @@ func (a *agent) Answer(answer leader.Answer) {
 	a.term = answer.Term
 	for _, p := range answer.Pairs {
 		if r := p.Record; !p.Mute && r.Revision >= a.pairReport.Revision {
-			a.id, a.pairReport.Revision, a.pairReport.Epoch, a.pairReport.EpochPrimary = r.ID, r.Revision, r.Epoch, r.Primary
+			a.id, a.pairReport.Revision, a.pairReport.Epoch, a.pairReport.EpochPrimary = r.ID, r.Revision, r.Epoch, string(r.Primary)
 		}
 	}
 }

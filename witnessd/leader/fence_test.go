@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -65,7 +66,7 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 					}
 				}
 				runAndSettle(func() {
-					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, r.Revision })
 				})
 				if !tt.early {
 					time.Sleep(4 * time.Second) // a stops reporting while its right is sole

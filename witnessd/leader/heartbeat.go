@@ -3,6 +3,7 @@ package leader
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -90,8 +91,8 @@ func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt
 	known, _ := ps.record.Host(report.Host)
 	if !withinQuota {
 		report.Member = known
-		if report.Request == pair.RequestArm {
-			report.Request = pair.RequestNone
+		if report.Request == protocol.RequestArm {
+			report.Request = protocol.RequestNone
 		}
 	}
 	if ps.record.Replicas != nil || ps.record.Policy.Sites != (pair.Sites{}) {
@@ -100,7 +101,7 @@ func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt
 	before := ps.proposal
 	t.reportEvent = pair.ReportReceived{Report: report, Receipt: receipt}
 	t.stepPair(ps, &t.reportEvent)
-	changes := report.Request == pair.RequestArm || report.Member != known
+	changes := report.Request == protocol.RequestArm || report.Member != known
 	stored, _, _ := ps.watch.SeenOf(*ps.record, report.Host, t.now)
 	admitted := stored.Start == report.Start
 	if admitted {
@@ -174,7 +175,7 @@ func (t *Term) handleHeartbeat(h *host, b *receivedHeartbeat) {
 		before := ps.proposal
 		t.applyReport(ps, report, r, b.receipt)
 		ps.recordSettingsCheck(report.Host, r.SettingsCheck)
-		if report.Request == pair.RequestExpose && ps.proposal != before {
+		if report.Request == protocol.RequestExpose && ps.proposal != before {
 			q.changing = ps
 			q.proposal = ps.proposal
 		}

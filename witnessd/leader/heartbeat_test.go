@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -274,7 +275,7 @@ func TestChangeQuotaAllowsExposure(t *testing.T) {
 		}
 		for range 5 { // arms are left, as they are the primary's own
 			runAndSettle(func() {
-				a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+				a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, r.Revision })
 			})
 			runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.RequestRevision = r.Revision }) })
 			if r := c.readPair(o, "sales").Record; r.Right != pair.RightSole {
@@ -282,7 +283,7 @@ func TestChangeQuotaAllowsExposure(t *testing.T) {
 			}
 			for range 3 {
 				runAndSettle(func() {
-					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision })
+					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestArm, r.Revision })
 				})
 			}
 			if r := c.readPair(o, "sales").Record; r.Right != pair.RightLeased {

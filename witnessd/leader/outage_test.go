@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -28,14 +29,14 @@ func TestDiscardWithAnOlderNode(t *testing.T) {
 	const tables, slots = "unlogged tables were emptied", "logical slots"
 	for _, test := range []struct {
 		level         uint32
-		data          pair.LocalData
+		data          protocol.LocalData
 		named         string
 		isLossUnknown bool
 	}{
-		{10, pair.LocalData{HasUnlogged: true}, tables, true},
-		{11, pair.LocalData{HasUnlogged: true}, tables, true},
-		{10, pair.LocalData{}, slots, true}, // Otherwise it would say "lost nothing".
-		{11, pair.LocalData{}, slots, false},
+		{10, protocol.LocalData{HasUnlogged: true}, tables, true},
+		{11, protocol.LocalData{HasUnlogged: true}, tables, true},
+		{10, protocol.LocalData{}, slots, true}, // Otherwise it would say "lost nothing".
+		{11, protocol.LocalData{}, slots, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, o, a, b := newArmedPair(t)

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -34,9 +35,9 @@ func newOneSlotLeader(t *testing.T, names ...string) (*testLeader, *leader.Term,
 		for _, p := range all {
 			runAndSettle(func() {
 				p.primary.sendHeartbeat(func(r *pair.Report) {
-					r.AskLease, r.Serving, r.Request, r.RequestRevision = true, true, pair.RequestNone, r.Revision
+					r.AskLease, r.Serving, r.Request, r.RequestRevision = true, true, protocol.RequestNone, r.Revision
 					if !c.readPair(o, p.name).Record.Armed() {
-						r.Request = pair.RequestArm
+						r.Request = protocol.RequestArm
 					}
 				})
 				p.mirror.sendHeartbeat(nil)
@@ -51,7 +52,7 @@ func newOneSlotLeader(t *testing.T, names ...string) (*testLeader, *leader.Term,
 	return c, o, all
 }
 
-func requestExpose(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision }
+func requestExpose(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, r.Revision }
 
 // losePrimaries lets only mirrors report until the leases have expired.
 func losePrimaries(c *testLeader, o *leader.Term, all []pairAgents) {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -185,10 +186,12 @@ func TestAdoptionOfUnknownReplica(t *testing.T) {
 		runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
 		s := c.newAgent(o, "s", "id-s", "1")
 		s.id, s.pairReport.Epoch, s.pairReport.EpochPrimary = a.id, 3, "s"
-		var hosts pair.Replicas
 		for _, host := range []*agent{a, b, s} {
-			hosts = append(hosts, pair.Replica{Member: pair.Member{Host: host.who.Host, Instance: "db"}, Spare: true})
-			host.pairReport.EpochHosts, host.pairReport.EpochMirror = &hosts, "b"
+			host.pairReport.EpochMirror = "b"
+			for _, name := range []string{"a", "b", "s"} {
+				listed := protocol.EpochHost{Host: name, Instance: "db", Spare: true}
+				host.pairReport.EpochHosts = append(host.pairReport.EpochHosts, listed)
+			}
 		}
 		reportFor(12*time.Second, a, b, s)
 		if r := c.readPair(o, "sales").Record; r.Stage != pair.StageReady || r.Primary != "s" || !r.IsReplica("a") {
@@ -204,7 +207,7 @@ func TestRestoreLeavesTheLastCopyRunning(t *testing.T) {
 		runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
 		s := c.newAgent(o, "s", "id-s", "1")
 		s.id, s.pairReport.Epoch, s.pairReport.EpochPrimary = a.id, 1, "a"
-		s.pairReport.EpochHosts = &pair.Replicas{{Member: pair.Member{Host: "s", Instance: "db"}}}
+		s.pairReport.EpochHosts = []protocol.EpochHost{{Host: "s", Instance: "db"}}
 		for _, h := range []pair.HostID{"a", "b"} {
 			if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: pair.WaiveEpochFileRequest{Host: h}}); err != nil {
 				t.Fatal(err)
@@ -258,7 +261,7 @@ func TestRepeatedExchangeKeepsInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, o, a, _, _ := newPairWithSpare(t)
 		runAndSettle(func() {
-			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, r.Revision })
 		})
 		_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales",
 			Wish: pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "b"}}}})

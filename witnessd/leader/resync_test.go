@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -90,7 +91,7 @@ func TestMissedNote(t *testing.T) {
 		}
 		c.log.set(func() { c.log.unseen = false })
 		runAndSettle(func() {
-			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, r.Revision })
 		})
 		if !c.hasEvent(pair.FactExposed) {
 			t.Error("the primary is not allowed to commit alone")

@@ -60,11 +60,11 @@ type PairAnswer struct {
 	Lease    time.Duration
 	Refused  pair.Reason
 	Mute     bool
-	Released pair.Epoch // highest epoch that is known to be released
+	Released protocol.Epoch // highest epoch that is known to be released
 	// HooksRecorded is the highest hook sequence of this agent start that is in the history.
 	HooksRecorded uint64
 	// Shared is the revision of the shared settings that the host has reported.
-	Shared pair.Revision
+	Shared protocol.Revision
 	Run    ProgramOrder // zero: no program is to run on the host
 	// MirrorDrained asks the primary to release commits and not to arm.
 	MirrorDrained bool

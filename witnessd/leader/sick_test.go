@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -45,7 +46,7 @@ func (c *testLeader) wantKept(why pair.Reason) {
 
 // TestSickPrimaryIsLeft: it stops as in a crash, and either releases without proof or lets its lease expire.
 func TestSickPrimaryIsLeft(t *testing.T) {
-	for _, released := range []pair.Epoch{0, 1} {
+	for _, released := range []protocol.Epoch{0, 1} {
 		synctest.Test(t, func(t *testing.T) {
 			c, a, b := newPairThatLeavesSick(t)
 			a.reportDisk(hosthealth.DiskSlow)

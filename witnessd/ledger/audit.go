@@ -14,11 +14,11 @@ const levelAudit = 2
 
 // AuditDetails describes an API request and its outcome.
 type AuditDetails struct {
-	Call    string        // the name of the API method
-	From    string        // network address
-	Request string        // as JSON
-	BasedOn pair.Revision // the pair's revision on which the request was based
-	Outcome string        // one of the outcomes below, or a refusal's reason
+	Call    string            // the name of the API method
+	From    string            // network address
+	Request string            // as JSON
+	BasedOn protocol.Revision // the pair's revision on which the request was based
+	Outcome string            // one of the outcomes below, or a refusal's reason
 }
 
 // The outcomes other than refusals.
@@ -127,7 +127,7 @@ func fromAsked(a AuditDetails) *logv1.Asked {
 
 func toAsked(m *logv1.Asked) AuditDetails {
 	return AuditDetails{
-		Call: m.GetCall(), From: m.GetFrom(), Request: m.GetRequest(), BasedOn: pair.Revision(m.GetBasedOn()),
+		Call: m.GetCall(), From: m.GetFrom(), Request: m.GetRequest(), BasedOn: protocol.Revision(m.GetBasedOn()),
 		Outcome: m.GetOutcome(),
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -263,7 +264,7 @@ func (d *decoder) decodeCampaignStep(m *logv1.CampaignStep) campaign.Step {
 		Pair: pair.ID(m.GetPair()), Host: pair.HostID(m.GetHost()),
 		State:  toEnum[campaign.State](d, m.GetState(), logv1.CampaignState_name),
 		Reason: pair.Reason(m.GetReason()), Detail: m.GetDetail(),
-		Epoch: pair.Epoch(m.GetEpoch()), Toll: toToll(m.GetToll()), Replica: m.GetReplica(),
+		Epoch: protocol.Epoch(m.GetEpoch()), Toll: toToll(m.GetToll()), Replica: m.GetReplica(),
 	}
 }
 

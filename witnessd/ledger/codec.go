@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -251,7 +252,7 @@ func fromSettings(m *logv1.PairCommand, body pair.Body) {
 
 func (d *decoder) decodeCommand(m *logv1.PairCommand) pair.Command {
 	return pair.Command{
-		Pair: pair.ID(m.GetPair()), Revision: pair.Revision(m.GetRevision()),
+		Pair: pair.ID(m.GetPair()), Revision: protocol.Revision(m.GetRevision()),
 		Term: pair.Term(m.GetTerm()), At: m.GetAtMs(), Body: d.decodeBody(m), Marks: toMarks(m.GetMarks()),
 	}
 }
@@ -285,7 +286,7 @@ func (d *decoder) decodeBody(m *logv1.PairCommand) pair.Body {
 		return pair.Remove{Cause: b.Remove.GetCause()}
 	case *logv1.PairCommand_Adopt:
 		return pair.Adopt{
-			Epoch: pair.Epoch(b.Adopt.GetEpoch()), Primary: pair.HostID(b.Adopt.GetPrimary()),
+			Epoch: protocol.Epoch(b.Adopt.GetEpoch()), Primary: pair.HostID(b.Adopt.GetPrimary()),
 			Cause: b.Adopt.GetCause(), Override: b.Adopt.GetOverride(),
 			Mirror: pair.HostID(b.Adopt.GetMirror()), Replicas: toReplicas(b.Adopt.GetReplicas()),
 		}

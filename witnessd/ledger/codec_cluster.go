@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"github.com/witnessd/witnessd/internal/corosync/vote"
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -38,8 +39,8 @@ func fromCluster(r cluster.Record) *logv1.Cluster {
 func (d *decoder) decodeCluster(m *logv1.Cluster) cluster.Record {
 	r := cluster.Record{
 		ID: pair.ID(m.GetId()), Name: m.GetName(), Labels: toTexts(m.GetLabels()),
-		Revision: pair.Revision(m.GetRevision()), Removed: m.GetRemoved(), Verified: m.GetVerified(),
-		Epoch: pair.Epoch(m.GetEpoch()), Since: m.GetSinceMs(), Holder: pair.HostID(m.GetHolder()),
+		Revision: protocol.Revision(m.GetRevision()), Removed: m.GetRemoved(), Verified: m.GetVerified(),
+		Epoch: protocol.Epoch(m.GetEpoch()), Since: m.GetSinceMs(), Holder: pair.HostID(m.GetHolder()),
 		Incarnation: m.GetIncarnation(), Ring: vote.Ring{Node: m.GetRingNode(), Number: m.GetRingNumber()},
 		JointRing: m.GetJointRing(), Timeout: vote.Timeout(m.GetTimeoutNs()), Stranded: m.GetStranded(),
 	}

@@ -3,6 +3,7 @@ package ledger
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -30,7 +31,7 @@ func toToll(m *logv1.Toll) *pair.Toll {
 	}
 	return &pair.Toll{Outage: time.Duration(m.GetOutageNs()), OutageMore: m.GetOutageMore(),
 		Loss: time.Duration(m.GetLossNs()), LossMore: m.GetLossMore(), Log: m.GetLog(),
-		Former: pair.HostID(m.GetFormer()), FormerEpoch: pair.Epoch(m.GetFormerEpoch()), Examined: m.GetExamined(),
+		Former: pair.HostID(m.GetFormer()), FormerEpoch: protocol.Epoch(m.GetFormerEpoch()), Examined: m.GetExamined(),
 		Discarded: m.GetDiscarded(), OnlyUnlogged: m.GetOnlyUnlogged()}
 }
 

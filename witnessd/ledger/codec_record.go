@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -38,7 +39,7 @@ func (d *decoder) decodeRecord(m *logv1.Pair) pair.Record {
 	r := pair.Record{
 		ID: pair.ID(m.GetId()), Name: m.GetName(),
 		Stage:    toEnum[pair.Stage](d, m.GetStage(), logv1.Stage_name),
-		Revision: pair.Revision(m.GetRevision()), Epoch: pair.Epoch(m.GetEpoch()),
+		Revision: protocol.Revision(m.GetRevision()), Epoch: protocol.Epoch(m.GetEpoch()),
 		Primary: pair.HostID(m.GetPrimary()), Mirror: pair.HostID(m.GetMirror()),
 		Members: d.decodeMembers(m.GetMembers()), Right: toEnum[pair.Right](d, m.GetRight(), logv1.Right_name),
 		Mode: d.decodeMode(m.GetMode()), Pause: toPause(m.GetPause()), Policy: d.decodePolicy(m.GetPolicy()),
@@ -48,7 +49,8 @@ func (d *decoder) decodeRecord(m *logv1.Pair) pair.Record {
 		Drill: d.decodeDrill(m.GetDrill()), Drilled: m.GetDrilledMs(),
 		DrillDone: m.GetDrillDone(), Replicas: toReplicas(m.GetReplicas()), SiteStandby: pair.HostID(m.GetSiteStandby()),
 		Upgraded:         pair.Upgraded{Version: m.GetUpgradedVersion(), OldSystemID: m.GetOutdatedSystemId()},
-		RecloneWithdrawn: pair.Revision(m.GetRecloneWithdrawn()), Marks: toMarks(m.GetMarks()), LeftSick: m.GetLeftSickMs(),
+		RecloneWithdrawn: protocol.Revision(m.GetRecloneWithdrawn()), Marks: toMarks(m.GetMarks()),
+		LeftSick: m.GetLeftSickMs(),
 	}
 	if m.GetProcedure() != nil {
 		p := d.decodeProcedure(m.GetProcedure())
@@ -77,7 +79,7 @@ func toEvent(m *logv1.Event) (*Event, error) {
 	hash, err := toHash(m.GetHash())
 	return &Event{Sequence: m.GetSequence(), At: m.GetAtMs(), Fact: pair.Fact{
 		Kind: pair.FactKind(m.GetKind()), Pair: pair.ID(m.GetPair()), PairName: m.GetPairName(),
-		Revision: pair.Revision(m.GetRevision()), Epoch: pair.Epoch(m.GetEpoch()),
+		Revision: protocol.Revision(m.GetRevision()), Epoch: protocol.Epoch(m.GetEpoch()),
 		Host: pair.HostID(m.GetHost()), Procedure: m.GetProcedure(), Cause: m.GetCause(), By: m.GetBy(),
 		ProcedureKind: pair.ProcedureKind(m.GetProcedureKind()), Reason: pair.Reason(m.GetReason()),
 	}, Asked: toAsked(m.GetAsked()), Hash: hash}, err
@@ -114,7 +116,7 @@ func fromProcedure(p pair.Procedure) *logv1.Procedure {
 func (d *decoder) decodeProcedure(m *logv1.Procedure) pair.Procedure {
 	return pair.Procedure{
 		ID: m.GetId(), Kind: toEnum[pair.ProcedureKind](d, m.GetKind(), logv1.ProcedureKind_name),
-		Step: d.decodeStep(m.GetStep()), Epoch: pair.Epoch(m.GetEpoch()), Target: pair.HostID(m.GetTarget()),
+		Step: d.decodeStep(m.GetStep()), Epoch: protocol.Epoch(m.GetEpoch()), Target: pair.HostID(m.GetTarget()),
 		Timeout: time.Duration(m.GetTimeoutNs()), AcceptLoss: m.GetAcceptLoss(),
 		HostOff: pair.HostID(m.GetHostOff()), Limits: toTexts(m.GetLimits()),
 		By: m.GetBy(), Reason: m.GetReason(), Started: m.GetStartedMs(), Run: m.GetRun(),

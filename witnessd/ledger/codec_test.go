@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"pgregory.net/rapid"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -112,7 +113,7 @@ func TestRoundTrip(t *testing.T) {
 		t.Run(reflect.TypeOf(b.Example()).Name(), func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
 				roundTripCommand(t, pair.Command{
-					Pair: pair.ID(rapid.String().Draw(t, "id")), Revision: pair.Revision(rapid.Uint64().Draw(t, "revision")),
+					Pair: pair.ID(rapid.String().Draw(t, "id")), Revision: protocol.Revision(rapid.Uint64().Draw(t, "revision")),
 					Term: pair.Term(rapid.Uint64().Draw(t, "term")), At: rapid.Int64().Draw(t, "at"), Body: b.Draw(t, "body"),
 				})
 			})

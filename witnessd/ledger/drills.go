@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -23,7 +24,7 @@ func (d *decoder) decodeDrill(m *logv1.Drill) *pair.Drill {
 	}
 	return &pair.Drill{
 		ID: m.GetId(), Degree: toEnum[pair.Degree](d, m.GetDegree(), logv1.DrillDegree_name),
-		Step: toEnum[pair.DrillStep](d, m.GetStep(), logv1.DrillStep_name), Epoch: pair.Epoch(m.GetEpoch()),
+		Step: toEnum[pair.DrillStep](d, m.GetStep(), logv1.DrillStep_name), Epoch: protocol.Epoch(m.GetEpoch()),
 		Home: pair.HostID(m.GetHome()), Writer: pair.HostID(m.GetWriter()), By: m.GetBy(), Reason: m.GetReason(),
 		Started: m.GetStartedMs(), Trouble: toTrouble(m.GetTrouble()), AcceptDiscard: m.GetAcceptDiscard(),
 	}

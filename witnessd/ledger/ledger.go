@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -208,4 +209,4 @@ func (l *Ledger) Generation() uint64 {
 
 // FirstRevision returns the revision that a Create command must carry. A restore between this call and Apply
 // makes the command stale.
-func (l *Ledger) FirstRevision() pair.Revision { return pair.NewRevision(l.Generation()) }
+func (l *Ledger) FirstRevision() protocol.Revision { return protocol.NewRevision(l.Generation()) }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -32,7 +33,7 @@ func TestCreateStartsAtTheGenerationsFirstRevision(t *testing.T) {
 		t.Errorf("created %+v", r)
 	}
 	n.applyEntry(EncodeRestore(4, 0))
-	if n.Generation() != 4 || n.FirstRevision() != pair.NewRevision(4) {
+	if n.Generation() != 4 || n.FirstRevision() != protocol.NewRevision(4) {
 		t.Fatalf("generation %d, first revision %v", n.Generation(), n.FirstRevision())
 	}
 	stale := n.command("b", create("stock"))
@@ -42,7 +43,7 @@ func TestCreateStartsAtTheGenerationsFirstRevision(t *testing.T) {
 	if refused.Record != (pair.Record{}) {
 		t.Errorf("a pair that was not created is %+v", refused.Record)
 	}
-	if r := n.mustApply("b", create("stock")); r.Revision != pair.NewRevision(4)+1 {
+	if r := n.mustApply("b", create("stock")); r.Revision != protocol.NewRevision(4)+1 {
 		t.Errorf("created at revision %v", r.Revision)
 	}
 	wantRefusal(t, n.applyEntry(EncodeRestore(4, 0)), pair.ReasonStaleRevision)

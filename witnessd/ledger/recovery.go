@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -19,7 +20,7 @@ import (
 func UnconfirmedEpochChanges(entries [][]byte) (map[int]bool, error) {
 	type command struct {
 		position int
-		revision pair.Revision
+		revision protocol.Revision
 	}
 	last := map[pair.ID]command{}
 	changes := map[int]bool{}

@@ -5,12 +5,13 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 func TestUnconfirmedEpochChanges(t *testing.T) {
-	command := func(id pair.ID, revision pair.Revision, body pair.Body) []byte {
+	command := func(id pair.ID, revision protocol.Revision, body pair.Body) []byte {
 		return ledger.EncodeCommand(pair.Command{Pair: id, Revision: revision, Term: 1, Body: body})
 	}
 	promote, arm := command("p", 5, pair.Promote{}), pair.Arm{Host: "a"}

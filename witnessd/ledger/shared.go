@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -16,7 +17,7 @@ func toShared(m *logv1.Shared) *pair.Shared {
 	if m == nil {
 		return nil
 	}
-	return &pair.Shared{Revision: pair.Revision(m.GetRevision()), Settings: toSettingList(m.GetSettings()),
+	return &pair.Shared{Revision: protocol.Revision(m.GetRevision()), Settings: toSettingList(m.GetSettings()),
 		Logins: toLogins(m.GetLogins())}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -243,7 +244,7 @@ func TestRestoreOpensANewGeneration(t *testing.T) {
 		if old[i].Stage == pair.StageForming {
 			want = pair.StageForming
 		}
-		if p.Stage != want || p.Revision != pair.NewRevision(2)+1 || p.Epoch != old[i].Epoch || p.Procedure != nil {
+		if p.Stage != want || p.Revision != protocol.NewRevision(2)+1 || p.Epoch != old[i].Epoch || p.Procedure != nil {
 			t.Errorf("pair %s was %+v and is %+v", p.Name, old[i], p)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/cluster"
@@ -230,7 +231,7 @@ func (s *state) findTarget(c pair.Command) (entry, *pair.Refusal) {
 	if _, taken := s.clusterNames[b.Name]; taken {
 		return entry{}, nameTaken("cluster", b.Name)
 	}
-	return entry{record: pair.Record{ID: c.Pair, Name: b.Name, Revision: pair.NewRevision(s.generation)}}, nil
+	return entry{record: pair.Record{ID: c.Pair, Name: b.Name, Revision: protocol.NewRevision(s.generation)}}, nil
 }
 
 // putEntry stores a pair's entry. was is the pair's previous stage, or zero if it is new.
@@ -264,7 +265,7 @@ func (s *state) applyRestore(term, generation uint64, at int64) (Result, []*Chan
 	if generation == 0 {
 		generation = s.generation + 1
 	}
-	if generation <= s.generation || generation > pair.MaximumGeneration {
+	if generation <= s.generation || generation > protocol.MaximumGeneration {
 		return Result{Refusal: &pair.Refusal{
 			Reason: pair.ReasonStaleRevision,
 			Detail: fmt.Sprintf("generation %d does not follow generation %d", generation, s.generation),

@@ -155,7 +155,7 @@ func (a *adviser) adviseAdoption() {
 func (a *adviser) adviseUnlistedHost() bool {
 	newest := newestFile(a.w)
 	for _, f := range a.w.unlisted {
-		mayBeLatest := f.epoch > newest.Epoch || f.host == newest.EpochPrimary
+		mayBeLatest := f.epoch > newest.Epoch || f.host == newest.primaryInFile()
 		if !mayBeLatest || f.waived || a.r.hasHost(f.host) {
 			continue
 		}

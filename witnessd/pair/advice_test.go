@@ -256,7 +256,7 @@ func TestAdviceForRecordBehindHosts(t *testing.T) {
 	for primary, want := range map[pair.HostID]string{"b": "await_break_glass!", "removed": "check_witness"} {
 		l := armedLeader(t)
 		l.after(5 * time.Second)
-		l.reportCutOff("b", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 2000001, primary })
+		l.reportCutOff("b", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 2000001, string(primary) })
 		l.wantAdvice(noFacts, want)
 	}
 

@@ -57,7 +57,7 @@ func (r Record) Apply(c Command, entry Term) (Record, []Fact, error) {
 const reloadAndRetry = "reload the pair and retry"
 
 // StaleRevision returns the refusal for a request that is based on an outdated revision of the pair (rule R6).
-func StaleRevision(r Record, decidedOn Revision) *Refusal {
+func StaleRevision(r Record, decidedOn protocol.Revision) *Refusal {
 	return refuse(ReasonStaleRevision, reloadAndRetry,
 		"the request is based on revision %v of pair %s, which is now at %v", decidedOn, r.Name, r.Revision)
 }
@@ -431,9 +431,9 @@ func (r *Record) applyRemove(b Remove, at int64) (Fact, *Refusal) {
 }
 
 func (r *Record) applyRestore(b Restore) (Fact, *Refusal) {
-	if b.Generation > MaximumGeneration {
+	if b.Generation > protocol.MaximumGeneration {
 		return Fact{}, refuse(ReasonBadSpec, "", "generation %d of pair %s is above %d", b.Generation, r.Name,
-			MaximumGeneration)
+			protocol.MaximumGeneration)
 	}
 	if b.Generation <= r.Revision.Generation() {
 		return Fact{}, refuse(ReasonStaleRevision, "", "generation %d of pair %s does not follow generation %d",
@@ -446,7 +446,7 @@ func (r *Record) applyRestore(b Restore) (Fact, *Refusal) {
 		r.Cost = nil // the measurement was interrupted
 	}
 	// Apply adds one, as for every command.
-	r.Revision = NewRevision(b.Generation)
+	r.Revision = protocol.NewRevision(b.Generation)
 	r.Procedure = nil
 	return r.newFact(FactRestored, r.Primary, "witness restored from a snapshot, generation %d", b.Generation), nil
 }

@@ -1,6 +1,10 @@
 package pair
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/witnessd/witnessd/internal/protocol"
+)
 
 // TestBounds checks that extreme values are refused before they are used in calculations.
 func TestBounds(t *testing.T) {
@@ -18,7 +22,7 @@ func TestBounds(t *testing.T) {
 	if _, _, err := r.Apply(Command{Pair: "p", Body: StepProcedure{ID: "x"}}, 0); err == nil {
 		t.Error("a procedure took a step that does not exist")
 	}
-	if _, _, err := r.Apply(Command{Pair: "p", Body: Restore{Generation: MaximumGeneration + 1}}, 0); err == nil {
+	if _, _, err := r.Apply(Command{Pair: "p", Body: Restore{Generation: protocol.MaximumGeneration + 1}}, 0); err == nil {
 		t.Error("accepted a generation that does not fit into a revision")
 	}
 }

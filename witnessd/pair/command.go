@@ -3,6 +3,7 @@ package pair
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
@@ -10,7 +11,7 @@ import (
 // decided, and Apply refuses it if either has changed (rule R6).
 type Command struct {
 	Pair     ID
-	Revision Revision
+	Revision protocol.Revision
 	Term     Term
 	// At is the leader's wall clock in milliseconds, for the history only; Apply never lets it go backwards.
 	At   int64
@@ -114,7 +115,7 @@ type Restore struct{ Generation uint64 }
 // Adopt ends the wait after a restore. The primary of the highest reported epoch gets the next epoch, with a sole
 // right (rule R15).
 type Adopt struct {
-	Epoch   Epoch
+	Epoch   protocol.Epoch
 	Primary HostID
 	Cause   string
 	// Override adopts an epoch that a host started by break glass. It is allowed in any stage (rule R18).

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -201,7 +202,7 @@ func wantRevision(t *testing.T, before, after pair.Record, b pair.Body) {
 		}
 		want = before.Revision
 	case pair.Restore:
-		want = pair.NewRevision(b.Generation) + 1
+		want = protocol.NewRevision(b.Generation) + 1
 	}
 	if after.Revision != want {
 		t.Errorf("revision went from %v to %v, want %v", before.Revision, after.Revision, want)
@@ -269,7 +270,7 @@ func TestRevisionAndTermMustHold(t *testing.T) {
 	r := soleRecord()
 	for _, test := range []struct {
 		name     string
-		revision pair.Revision
+		revision protocol.Revision
 		term     pair.Term // of the command
 		entry    pair.Term // of the log entry
 		body     pair.Body

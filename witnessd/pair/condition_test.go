@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -259,7 +260,7 @@ func TestPromotionHasTypedCause(t *testing.T) {
 	for released, want := range []pair.Reason{pair.ReasonPrimarySilent, pair.ReasonReleased} {
 		l := armedLeader(t)
 		l.after(4 * time.Second)
-		l.sendReport("b", func(r *pair.Report) { r.Promise, r.PartnerReleased = 0, pair.Epoch(released) })
+		l.sendReport("b", func(r *pair.Report) { r.Promise, r.PartnerReleased = 0, protocol.Epoch(released) })
 		if f := l.facts[len(l.facts)-1]; f.Kind != pair.FactPromoted || f.ProcedureKind != pair.KindFailover || f.Reason != want {
 			t.Errorf("got %#v, want %s", f, want)
 		}

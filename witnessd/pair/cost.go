@@ -23,8 +23,8 @@ type Toll struct {
 	// Former is the old primary, if only its data could show a loss that nothing else does, such as a commit whose wait
 	// for the mirror was canceled. Until Examined is set, no loss is known, rather than none proved.
 	Former      HostID
-	FormerEpoch Epoch // the last in which it was the primary
-	Examined    bool  // Former has rejoined, and its data showed no loss
+	FormerEpoch protocol.Epoch // the last in which it was the primary
+	Examined    bool           // Former has rejoined, and its data showed no loss
 	// Discarded describes what a handover or a restart has discarded of the primary's [LocalData], or is empty.
 	Discarded string
 	// OnlyUnlogged is set if LossMore is set only because of unlogged tables: the handover has proved the rest.
@@ -81,7 +81,7 @@ func (w *Watch) examinationDue(r *Record, now Instant) Note {
 	}
 	former := w.Host(r, c.Former, now).Current()
 	// In a later epoch, the data may come from an earlier rejoin. Only a pair with replicas keeps track of that.
-	followed := Epoch(former.Examination.Followed)
+	followed := protocol.Epoch(former.Examination.Followed)
 	firstRejoin := followed == c.FormerEpoch || (followed < c.FormerEpoch && r.Epoch == c.FormerEpoch+1)
 	rejoined := former.Examination.Epoch == uint64(r.Epoch) && former.Engine.Following
 	// Rows that were never replicated do not show in a rejoin. This leader may not have seen the warning in time.

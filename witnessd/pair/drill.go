@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // A drill moves the primary to the mirror and fails back, while a writer on the mirror's host measures what
@@ -213,7 +215,7 @@ type drillClock struct {
 	ID       string
 	Step     DrillStep
 	Since    Instant
-	Revision Revision // of the record at Since
+	Revision protocol.Revision // of the record at Since
 }
 
 // drillDeadline returns when the drill's current step times out; 0: no drill is running.

@@ -1,5 +1,7 @@
 package pair
 
+import "github.com/witnessd/witnessd/internal/protocol"
+
 // This file holds the replicated state of a drill, the commands that change it, and the hosts' tasks. The
 // sentences here are composed during Apply; see [Record.Apply] before changing them.
 
@@ -37,9 +39,9 @@ type Drill struct {
 	ID      string
 	Degree  Degree
 	Step    DrillStep
-	Epoch   Epoch  // the epoch in which the step began
-	Home    HostID // the original primary
-	Writer  HostID // the original mirror
+	Epoch   protocol.Epoch // the epoch in which the step began
+	Home    HostID         // the original primary
+	Writer  HostID         // the original mirror
 	By      string
 	Reason  string
 	Started int64 // wall-clock milliseconds, for display only

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -64,8 +65,8 @@ func (l *leader) completeSwitchover() {
 // armAgain arms the pair, as a new primary does once its mirror replicates.
 func (l *leader) armAgain() {
 	l.t.Helper()
-	l.sendReport(l.r.Primary, func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, l.r.Revision })
-	l.sendReport(l.r.Primary, func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, l.r.Revision })
+	l.sendReport(l.r.Primary, func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, l.r.Revision })
+	l.sendReport(l.r.Primary, func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestArm, l.r.Revision })
 	l.sendReports("a", "b")
 	l.after(5 * time.Second)
 	l.sendReports("a", "b")

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -146,7 +147,7 @@ func TestLostReportsMayHideCommitsMadeAlone(t *testing.T) {
 func TestLossIsUnknownWhileCommitsAreBeingReleased(t *testing.T) {
 	for name, change := range map[string]func(*pair.Report){
 		"disconnected mirror": func(r *pair.Report) { r.Engine.MirrorDetached = true },
-		"stalled mirror":      func(r *pair.Report) { r.Request = pair.RequestExpose },
+		"stalled mirror":      func(r *pair.Report) { r.Request = protocol.RequestExpose },
 	} {
 		l := armedLeader(t)
 		l.applyCommand(pair.Expose{Host: "a"})

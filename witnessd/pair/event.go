@@ -56,8 +56,8 @@ type Admitted struct{}
 type AdminCall struct {
 	Token uint64
 	// Revision and Epoch are the values on which the operator based the request; zero skips the check.
-	Revision Revision
-	Epoch    Epoch
+	Revision protocol.Revision
+	Epoch    protocol.Epoch
 	Wish     AdminRequest
 }
 

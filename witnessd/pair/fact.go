@@ -1,6 +1,10 @@
 package pair
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/protocol"
+)
 
 // FactKind is the type of a history event. The values are stable, because programs match on them.
 type FactKind string
@@ -90,8 +94,8 @@ type Fact struct {
 	Kind      FactKind
 	Pair      ID
 	PairName  string
-	Revision  Revision
-	Epoch     Epoch
+	Revision  protocol.Revision
+	Epoch     protocol.Epoch
 	Host      HostID // the host concerned, if any
 	Procedure string // the id of the procedure concerned, if any
 	Cause     string // a sentence without a final period

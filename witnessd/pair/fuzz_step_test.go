@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -107,8 +108,8 @@ func (l *fuzzLeader) buildReport(s *source) pair.Report {
 	r := pair.Report{
 		Host: host, Start: "1", Sequence: l.seq, TermHeard: l.w.Term, FileKnown: true,
 		Epoch: l.r.Epoch, Revision: l.r.Revision, LongestLease: l.r.LongestLease, AskLease: true, HearsPartner: true,
-		Request:         choose(s, pair.RequestNone, pair.RequestArm, pair.RequestExpose, 9),
-		RequestRevision: l.r.Revision, EpochPrimary: l.r.Primary,
+		Request:         choose(s, protocol.RequestNone, protocol.RequestArm, protocol.RequestExpose, 9),
+		RequestRevision: l.r.Revision, EpochPrimary: string(l.r.Primary),
 		Engine: pair.Engine{Promotable: true, Following: true, SystemID: "7"},
 		Member: pair.Member{Host: host, Instance: "db", LinkAddress: "x:1", SystemID: choose(s, "7", "8", "")},
 	}
@@ -134,7 +135,7 @@ func (l *fuzzLeader) buildReport(s *source) pair.Report {
 		// The session determines the host, regardless of the report.
 		r.Member = pair.Member{Host: host, Instance: choose(s, "", "other", "db"), LinkAddress: choose(s, "", "x:2")}
 	case 10:
-		r.EpochPrimary = choose(s, l.r.Mirror, "c", "")
+		r.EpochPrimary = choose(s, string(l.r.Mirror), "c", "")
 	}
 	return r
 }
@@ -142,7 +143,7 @@ func (l *fuzzLeader) buildReport(s *source) pair.Report {
 // submitRequest sends an arbitrary operator's request, which must have exactly one result.
 func (l *fuzzLeader) submitRequest(s *source) {
 	which := s.pick(8)
-	revision, epoch := choose(s, 0, l.r.Revision, l.r.Revision-1, 0), choose(s, pair.Epoch(0), l.r.Epoch, l.r.Epoch+1)
+	revision, epoch := choose(s, 0, l.r.Revision, l.r.Revision-1, 0), choose(s, protocol.Epoch(0), l.r.Epoch, l.r.Epoch+1)
 	off := choose(s, "", l.r.Primary, l.r.Mirror, "c")
 	req := []pair.AdminRequest{
 		pair.SwitchoverRequest{Target: choose(s, "", l.r.Mirror, l.r.Primary, "c")},

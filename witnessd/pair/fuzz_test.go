@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -102,7 +103,7 @@ func seedHistories() [][]byte {
 func anyCommand(s *source, r pair.Record) (pair.Command, pair.Term) {
 	kind := byte(s.pick(int(toNote) + 1))
 	c := pair.Command{
-		Pair: "id", Revision: r.Revision + choose(s, pair.Revision(0), 0, 0, 1) - choose(s, pair.Revision(0), 0, 0, 1),
+		Pair: "id", Revision: r.Revision + choose(s, protocol.Revision(0), 0, 0, 1) - choose(s, protocol.Revision(0), 0, 0, 1),
 		Term: 1, At: 1000,
 	}
 	body := byte(0)
@@ -150,7 +151,7 @@ func anyBody(kind byte, s *source, r pair.Record) pair.Body {
 	case toRestore:
 		return pair.Restore{Generation: r.Revision.Generation() + choose(s, uint64(1), 0, 2)}
 	case toAdopt:
-		return pair.Adopt{Epoch: r.Epoch + choose(s, pair.Epoch(1), 0, 5), Primary: host, Cause: "fuzz"}
+		return pair.Adopt{Epoch: r.Epoch + choose(s, protocol.Epoch(1), 0, 5), Primary: host, Cause: "fuzz"}
 	case toNote:
 		return pair.Note{Kind: choose(s, pair.FactWouldFailOver, pair.FactDecisionsSuspended, pair.FactHookFailed),
 			Cause: "fuzz", Host: choose(s, "", host)}
@@ -180,7 +181,7 @@ func anySetting(kind byte, s *source, r pair.Record, id string) pair.Body {
 			ID:    "p",
 			Kind:  choose(s, pair.KindSwitchover, pair.KindFailover, pair.KindForced, pair.KindReinstate, pair.KindRemove, 0, 9),
 			Step:  choose(s, pair.StepRelease, pair.StepWithhold, pair.StepFence, pair.StepPromote, pair.StepUnmanage, 0, 9),
-			Epoch: r.Epoch + choose(s, pair.Epoch(0), 0, 1), Target: choose(s, r.Mirror, r.Primary, "c"),
+			Epoch: r.Epoch + choose(s, protocol.Epoch(0), 0, 1), Target: choose(s, r.Mirror, r.Primary, "c"),
 			Timeout: time.Second, AcceptLoss: choose(s, false, true), HostOff: choose(s, "", r.Primary),
 		}}
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -165,7 +166,7 @@ func TestPromotedWhenTheLeaseHasRunOut(t *testing.T) {
 func TestReportsOutOfOrder(t *testing.T) {
 	l := armedLeader(t)
 	older := l.buildReport("a")
-	older.Request, older.RequestRevision = pair.RequestExpose, l.r.Revision
+	older.Request, older.RequestRevision = protocol.RequestExpose, l.r.Revision
 	l.sendReport("a")
 	l.step(&pair.ReportReceived{Report: older, Receipt: l.now})
 	if l.r.Right != pair.RightLeased {
@@ -173,7 +174,7 @@ func TestReportsOutOfOrder(t *testing.T) {
 	}
 	l.sendReport("a", func(r *pair.Report) {
 		r.Start, r.Sequence = "2", 1
-		r.Request, r.RequestRevision = pair.RequestExpose, l.r.Revision
+		r.Request, r.RequestRevision = protocol.RequestExpose, l.r.Revision
 	})
 	if l.r.Right != pair.RightSole {
 		t.Error("the report of a new start was taken for an overtaken one")
@@ -185,7 +186,7 @@ func TestReportsOutOfOrder(t *testing.T) {
 
 // TestRequestNamesTheRevision checks the witness's half of rule R8.
 func TestRequestNamesTheRevision(t *testing.T) {
-	arm := func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, r.Revision }
+	arm := func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestArm, r.Revision }
 	for _, test := range []struct {
 		name   string
 		before func(l *leader)

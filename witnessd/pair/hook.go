@@ -5,13 +5,15 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Hook is the result of a command that an agent ran on a role change.
 type Hook struct {
 	Sequence uint64 // increases with each hook during one start of the agent
 	Event    string // what happened: primary, mirror, fenced
-	Epoch    Epoch
+	Epoch    protocol.Epoch
 	Command  string // the first word of the command line
 	OK       bool   // the command exited with status 0 before its timeout
 	Detail   string // the exit status and the tail of the output
@@ -139,7 +141,7 @@ func hookApplied(r Record, w Watch, n Note) (Watch, []Action) {
 	h.noting = false
 	w.hooks = &h
 	var nudges []Action
-	if w.lastKnown(r, r.Primary).Report.Request != RequestNone {
+	if w.lastKnown(r, r.Primary).Report.Request != protocol.RequestNone {
 		nudges = append(nudges, Nudge{Host: r.Primary})
 	}
 	if n.Host == r.Mirror || r.IsReplica(n.Host) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -147,7 +148,7 @@ func TestHooksDoNotKeepAPrimaryWaiting(t *testing.T) {
 	l := armedLeader(t)
 	l.wait = true
 	l.reportHooks("b", "1", 1)
-	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, l.r.Revision })
+	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, l.r.Revision })
 	if l.r.Right != pair.RightLeased {
 		t.Fatal("exposed while a change was pending")
 	}
@@ -157,7 +158,7 @@ func TestHooksDoNotKeepAPrimaryWaiting(t *testing.T) {
 	if !slices.Contains(acts, pair.Action(pair.Nudge{Host: "a"})) {
 		t.Errorf("the primary was not nudged: %v", acts)
 	}
-	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, l.r.Revision })
+	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, l.r.Revision })
 	if l.r.Right != pair.RightSole {
 		t.Error("not exposed afterwards")
 	}

@@ -1,5 +1,7 @@
 package pair
 
+import "github.com/witnessd/witnessd/internal/protocol"
+
 // Contact is what the leader knows of a host's agent.
 type Contact int
 
@@ -14,7 +16,7 @@ const (
 type HostView struct {
 	Contact Contact
 	seen    *LastReport
-	epoch   Epoch
+	epoch   protocol.Epoch
 }
 
 // Host returns the view of a host in any role.
@@ -44,7 +46,7 @@ func (v HostView) Serves() bool { return v.Contact == Reporting && v.seen.hasSer
 func (v HostView) Follows() bool { return v.Contact == Reporting && v.seen.Report.Engine.Following }
 
 // hasServed reports whether the host accepted writes in an epoch at the time of the report, however long ago.
-func (s *LastReport) hasServed(e Epoch) bool { return s.Report.Serving && s.Report.Epoch == e }
+func (s *LastReport) hasServed(e protocol.Epoch) bool { return s.Report.Serving && s.Report.Epoch == e }
 
 // lastKnown returns a host's latest report whatever its age; it is empty if there is none. It is for what stays true,
 // such as a release, and for estimates. Other uses must check the host's [Contact] first.

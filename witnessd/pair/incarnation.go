@@ -30,7 +30,7 @@ func trackChallenge(r Record, w *Watch, rep *Report) {
 	switch c := h.challenge; {
 	case rep.Incarnation != h.seen.Report.Incarnation:
 		*c = challenge{}
-	case rep.Challenge == c.sent:
+	case Instant(rep.Challenge) == c.sent:
 		c.answered = c.sent
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -74,7 +75,7 @@ func formedLeader(t *testing.T) *leader {
 func armedLeader(t *testing.T) *leader {
 	t.Helper()
 	l := formedLeader(t)
-	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, l.r.Revision })
+	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestArm, l.r.Revision })
 	if !l.r.Armed() {
 		t.Fatalf("right is %v", l.r.Right)
 	}
@@ -98,7 +99,7 @@ func (l *leader) buildReport(h pair.HostID) pair.Report {
 	}
 	r := pair.Report{
 		Host: h, Start: "1", Sequence: l.seq, TermHeard: l.term,
-		FileKnown: true, Epoch: l.r.Epoch, EpochPrimary: l.r.Primary, Revision: l.r.Revision,
+		FileKnown: true, Epoch: l.r.Epoch, EpochPrimary: string(l.r.Primary), Revision: l.r.Revision,
 		LongestLease: l.r.LongestLease, AskLease: primary, HearsPartner: true, Serving: primary, Promise: promise,
 		Member: pair.Member{Host: h, Instance: "db", LinkAddress: string(h) + ":1", ServiceAddress: string(h) + ":2",
 			Engine: "demo", SystemID: "7"},
@@ -251,7 +252,7 @@ func proposedAny[T pair.Body](l *leader) bool {
 	return slices.ContainsFunc(l.proposed, func(b pair.Body) bool { _, ok := b.(T); return ok })
 }
 
-func (l *leader) wantEpoch(primary pair.HostID, epoch pair.Epoch) {
+func (l *leader) wantEpoch(primary pair.HostID, epoch protocol.Epoch) {
 	l.t.Helper()
 	if l.r.Primary != primary || l.r.Epoch != epoch {
 		l.t.Errorf("got epoch %d of %s, want epoch %d of %s", l.r.Epoch, l.r.Primary, epoch, primary)

@@ -4,23 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Planned work discards nothing unasked. A request is refused for what the primary's periodic look has found. That
 // result is seconds old, so the primary looks again before each step that stops it, and a finding ends the operation.
 // A failover, a host's shutdown and a sick disk wait for neither.
-
-// LocalData lists what only the primary has: a change of primary loses it, and any other stop loses the tables.
-type LocalData struct {
-	Tables, Slots []string // unlogged tables that have rows, and logical slots that would stay behind
-	Incomplete    bool     // there may be more
-	HasUnlogged   bool     // there are unlogged tables, also if they are empty or disposable
-	Err           string   // why the look has failed
-	// DisposableTables is the policy under which the look was made.
-	DisposableTables string
-	// Check is the ID of the LocalDataCheck that this answers; empty: it is a periodic result, or there is none yet.
-	Check string
-}
 
 // LocalDataCheck asks the primary for a new look. The zero value asks for none.
 type LocalDataCheck struct {
@@ -62,11 +52,11 @@ func checkPrimaryData(r Record, w Watch, now Instant, keepsSlots bool) *Refusal 
 	if keepsSlots {
 		found.Slots = nil
 	}
-	return found.refuse(&r)
+	return refuseDiscard(&found, &r)
 }
 
 // refuse names what was found, or why nothing is known. It returns nil if nothing would be discarded.
-func (d *LocalData) refuse(r *Record) *Refusal {
+func refuseDiscard(d *protocol.LocalData, r *Record) *Refusal {
 	var losses []string
 	do := "add --accept-discard if you accept that"
 	if len(d.Tables) > 0 {
@@ -125,7 +115,7 @@ func (w *Watch) readLocalDataCheck(r *Record) (passed bool, bad *Refusal) {
 	case found.Check != check.ID:
 		return false, nil
 	}
-	bad = found.refuse(r)
+	bad = refuseDiscard(found, r)
 	return bad == nil, bad
 }
 
@@ -135,7 +125,7 @@ const tablesEmptied = "any unlogged tables were emptied"
 // Unlogged tables count even if the last look found them empty, because clients can fill them until the primary stops.
 func (w *Watch) addDiscarded(r *Record, t *Toll, l loss) {
 	primary := w.lastKnown(*r, r.Primary)
-	found := cmp.Or(primary.Report.LocalData, &LocalData{})
+	found := cmp.Or(primary.Report.LocalData, &protocol.LocalData{})
 	more := either(found.Incomplete, ", and possibly more", "")
 	var clauses []string
 	foundUnlogged := found.HasUnlogged || len(found.Tables) > 0

@@ -4,26 +4,27 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/hosthealth"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 var (
-	filledTable = pair.LocalData{Tables: []string{"shop.public.cart"}}
-	unreadSlot  = pair.LocalData{Slots: []string{"hourly"}}
+	filledTable = protocol.LocalData{Tables: []string{"shop.public.cart"}}
+	unreadSlot  = protocol.LocalData{Slots: []string{"hourly"}}
 )
 
-func withLocalData(d pair.LocalData) func(*pair.Report) {
+func withLocalData(d protocol.LocalData) func(*pair.Report) {
 	return func(r *pair.Report) { r.LocalData, r.Engine.Run, r.CanUpgrade = &d, "1", true }
 }
 
 // leaderWithLocalData leads an armed pair whose primary's periodic look has found d.
-func leaderWithLocalData(t *testing.T, d pair.LocalData) *leader {
+func leaderWithLocalData(t *testing.T, d protocol.LocalData) *leader {
 	t.Helper()
 	l := armedLeader(t)
 	l.requestLease("a")
 	l.sendReport("a", withLocalData(d))
-	l.sendReport("b", withLocalData(pair.LocalData{}))
+	l.sendReport("b", withLocalData(protocol.LocalData{}))
 	return l
 }
 
@@ -32,7 +33,7 @@ func (l *leader) orderedCheck() pair.LocalDataCheck {
 }
 
 // answerCheck reports d as the result of the look that the primary was asked for.
-func (l *leader) answerCheck(d pair.LocalData, changes ...func(*pair.Report)) {
+func (l *leader) answerCheck(d protocol.LocalData, changes ...func(*pair.Report)) {
 	l.t.Helper()
 	if d.Check = l.orderedCheck().ID; d.Check == "" {
 		l.t.Fatalf("the primary was not asked to look; procedure %+v, drill %+v", l.r.Procedure, l.r.Drill)
@@ -75,7 +76,7 @@ func TestKnownLocalDataRefusesPlannedWork(t *testing.T) {
 }
 
 func TestWhatIsNotKnownLeavesItToTheNewLook(t *testing.T) {
-	for name, d := range map[string]pair.LocalData{
+	for name, d := range map[string]protocol.LocalData{
 		"nothing found":  {},
 		"failed look":    {Err: "timeout"},
 		"earlier policy": {Tables: filledTable.Tables, DisposableTables: "shop.public.other"},
@@ -84,7 +85,7 @@ func TestWhatIsNotKnownLeavesItToTheNewLook(t *testing.T) {
 			l := leaderWithLocalData(t, d)
 			l.mustSubmit(pair.SwitchoverRequest{})
 			l.sendReport("a", withLocalData(d))
-			l.answerCheck(pair.LocalData{})
+			l.answerCheck(protocol.LocalData{})
 			l.completeSwitchover()
 			l.wantEpoch("b", 2)
 		})
@@ -93,9 +94,9 @@ func TestWhatIsNotKnownLeavesItToTheNewLook(t *testing.T) {
 
 func TestNewLookEndsTheOperation(t *testing.T) {
 	for _, kind := range []string{"switchover", "in place", "upgrade"} {
-		for text, d := range map[string]pair.LocalData{"shop.public.cart": filledTable, "timeout": {Err: "timeout"}} {
+		for text, d := range map[string]protocol.LocalData{"shop.public.cart": filledTable, "timeout": {Err: "timeout"}} {
 			t.Run(kind+"/"+text, func(t *testing.T) {
-				l := leaderWithLocalData(t, pair.LocalData{})
+				l := leaderWithLocalData(t, protocol.LocalData{})
 				l.mustSubmit(plannedRequests(false)[kind])
 				if check := l.orderedCheck(); check.KeepsSlots != (kind != "switchover") {
 					t.Errorf("check %+v", check)
@@ -113,7 +114,7 @@ func TestNewLookEndsTheOperation(t *testing.T) {
 func TestRestartInPlaceNamesTheAcceptedLoss(t *testing.T) {
 	l := leaderWithLocalData(t, filledTable)
 	l.mustSubmit(pair.RestartRequest{Interrupt: true, AcceptDiscard: true})
-	l.sendReport("a", withLocalData(pair.LocalData{}), func(r *pair.Report) { r.Engine.Run, r.Serving = "2", true })
+	l.sendReport("a", withLocalData(protocol.LocalData{}), func(r *pair.Report) { r.Engine.Run, r.Serving = "2", true })
 	l.wantEnded(true, pair.ReasonNone)
 	if !strings.HasSuffix(l.r.Last.Detail, "any unlogged tables were emptied") {
 		t.Errorf("the outcome is %q", l.r.Last.Detail)
@@ -121,7 +122,7 @@ func TestRestartInPlaceNamesTheAcceptedLoss(t *testing.T) {
 }
 
 func TestRollingRestartLooksBeforeItsSwitchover(t *testing.T) {
-	l := leaderWithLocalData(t, pair.LocalData{})
+	l := leaderWithLocalData(t, protocol.LocalData{})
 	l.mustSubmit(pair.RestartRequest{})
 	l.sendReport("b", func(r *pair.Report) { r.Engine.Run = "2" })
 	l.answerCheck(unreadSlot)
@@ -132,19 +133,19 @@ func TestUpgradeIsNotConvertedBeforeTheNewLook(t *testing.T) {
 	exposed := func(r *pair.Report) { r.MirrorOptional = true }
 	l := leaderRunning(t, pair.KindUpgrade, pair.StepExpose, "a")
 	l.r.Right = pair.RightSole
-	l.sendReport("a", exposed, withLocalData(pair.LocalData{}))
+	l.sendReport("a", exposed, withLocalData(protocol.LocalData{}))
 	if step := l.r.Procedure.Step; step != pair.StepExpose {
 		t.Fatalf("step %v before the look", step)
 	}
-	l.answerCheck(pair.LocalData{}, exposed)
+	l.answerCheck(protocol.LocalData{}, exposed)
 	if step := l.r.Procedure.Step; step != pair.StepConvert {
 		t.Errorf("step %v after the look", step)
 	}
 }
 
 func TestPlugIsNotPulledBeforeTheNewLook(t *testing.T) {
-	for want, d := range map[pair.DrillStep]pair.LocalData{pair.DrillAway: {}, pair.DrillCount: filledTable} {
-		l := leaderWithLocalData(t, pair.LocalData{})
+	for want, d := range map[pair.DrillStep]protocol.LocalData{pair.DrillAway: {}, pair.DrillCount: filledTable} {
+		l := leaderWithLocalData(t, protocol.LocalData{})
 		l.mustSubmit(pair.DrillRequest{Degree: pair.DegreePlug})
 		l.sendReport("b", writerStarted(l))
 		l.wantDrill(pair.DrillWriter)
@@ -181,7 +182,7 @@ func TestWarningsStandInForLocalData(t *testing.T) {
 		"older agent's slot":  {"a", func(r *pair.Report) { r.Engine.SlotsLeft = "hourly" }, pair.ReasonWouldDiscard},
 		"slot without a copy": {"b", func(r *pair.Report) { r.Engine.SlotsMissing = "cdc" }, pair.ReasonWouldDiscard},
 		"empty table": {
-			"a", func(r *pair.Report) { r.Engine.TablesLeft, r.LocalData = "cart", &pair.LocalData{} }, pair.ReasonNone,
+			"a", func(r *pair.Report) { r.Engine.TablesLeft, r.LocalData = "cart", &protocol.LocalData{} }, pair.ReasonNone,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -203,23 +204,23 @@ func TestOnlyANewLookProvesThatNothingWasDiscarded(t *testing.T) {
 	}{
 		"checked": {func(l *leader) {
 			l.mustSubmit(pair.SwitchoverRequest{})
-			l.answerCheck(pair.LocalData{})
+			l.answerCheck(protocol.LocalData{})
 		}, ""},
 		"checked, with an empty table": {func(l *leader) {
 			l.mustSubmit(pair.SwitchoverRequest{})
-			l.answerCheck(pair.LocalData{HasUnlogged: true})
+			l.answerCheck(protocol.LocalData{HasUnlogged: true})
 		}, "any unlogged tables were emptied"},
 		"the host shuts down": {func(l *leader) {
-			l.sendReport("a", withLocalData(pair.LocalData{}), func(r *pair.Report) {
+			l.sendReport("a", withLocalData(protocol.LocalData{}), func(r *pair.Report) {
 				r.ShuttingDown, r.AskSwitchover = true, true
 			})
 		}, unreported},
 		"the host hands over without a switchover": {func(*leader) {}, unreported},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := leaderWithLocalData(t, pair.LocalData{})
+			l := leaderWithLocalData(t, protocol.LocalData{})
 			c.start(l)
-			l.sendReport("a", withLocalData(pair.LocalData{}), withRelease(true)) // The order to look has ended.
+			l.sendReport("a", withLocalData(protocol.LocalData{}), withRelease(true)) // The order to look has ended.
 			l.sendReport("b", partnerReleased(true))
 			l.wantEpoch("b", 2)
 			if got := l.r.Cost.Discarded; got != c.want {
@@ -257,7 +258,7 @@ func TestSwitchoverRecordsWhatItDiscarded(t *testing.T) {
 	}
 	const emptied, unknown = "lost no logged commit; any unlogged tables were emptied", "lost an unknown number of commits"
 	for name, c := range map[string]struct {
-		found    pair.LocalData
+		found    protocol.LocalData
 		warnings []string
 		want     string
 	}{
@@ -266,13 +267,13 @@ func TestSwitchoverRecordsWhatItDiscarded(t *testing.T) {
 			want: "lost no logged commit; logical slots were discarded with their unread changes (hourly)"},
 		"rows": {filledTable, []string{"unlogged_tables"},
 			"lost no logged commit; unlogged tables were emptied (last seen with rows: shop.public.cart)"},
-		"empty table before its warning": {found: pair.LocalData{HasUnlogged: true}, want: emptied},
+		"empty table before its warning": {found: protocol.LocalData{HasUnlogged: true}, want: emptied},
 		"only a warning":                 {warnings: []string{"unlogged_tables"}, want: emptied},
-		"failed look": {found: pair.LocalData{Err: "timeout"},
+		"failed look": {found: protocol.LocalData{Err: "timeout"},
 			want: emptied + "; a could not check for logical slots"},
 		"another warning after": {warnings: []string{"unlogged_tables", "binlog_suspect"},
 			want: unknown + "; " + unreported},
-		"another warning before": {pair.LocalData{HasUnlogged: true}, []string{"binlog_suspect", "unlogged_tables"},
+		"another warning before": {protocol.LocalData{HasUnlogged: true}, []string{"binlog_suspect", "unlogged_tables"},
 			unknown + "; any unlogged tables were emptied"},
 	} {
 		t.Run(name, func(t *testing.T) {

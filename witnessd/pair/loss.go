@@ -198,7 +198,7 @@ func (w *Watch) hasCaughtUp(r *Record) bool {
 	m := &w.lastKnown(*r, r.Mirror).Report.Engine
 	gap := lineage.Compare(lineage.Holding{Timeline: m.Timeline, Position: m.Position},
 		lineage.Holding{Timeline: p.Report.Engine.Timeline, Position: p.heldFrom})
-	releasing := p.Report.Engine.MirrorDetached || p.Report.Request == RequestExpose
+	releasing := p.Report.Engine.MirrorDetached || p.Report.Request == protocol.RequestExpose
 	staysCaughtUp := w.epochReleased(*r) || (m.Following && !releasing)
 	// In an earlier epoch, commits may have waited for another mirror.
 	isCurrent := p.Report.Epoch == r.Epoch

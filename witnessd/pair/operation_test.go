@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -36,7 +37,7 @@ func TestRequestsMeetReclone(t *testing.T) {
 		cloned   pair.HostID
 		request  pair.AdminRequest
 		want     pair.Reason
-		commands pair.Revision
+		commands protocol.Revision
 		survives bool
 	}{
 		"replica, pause":              {"d", pauseRequest(), "", 1, true},

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // An outage that ends with a change of primary is recorded as that change's [Cost]. This file records all other
@@ -161,7 +163,7 @@ func outageApplied(r Record, w Watch, body Body) (Watch, []Action) {
 			break
 		}
 		w.outage.ended = Note{}
-		if w.lastKnown(r, r.Primary).Report.Request != RequestNone {
+		if w.lastKnown(r, r.Primary).Report.Request != protocol.RequestNone {
 			return w, []Action{Nudge{Host: r.Primary}}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -177,7 +178,7 @@ func TestLongOutageDoesNotHideEmptiedTables(t *testing.T) {
 	l.advanceTime(6*time.Minute, func(h pair.HostID) {
 		l.sendReport(h, func(r *pair.Report) { r.Promise, r.HearsPartner, r.Engine.Following = 0, false, false })
 	})
-	l.sendReport("a", withLocalData(pair.LocalData{}), func(r *pair.Report) { r.Engine.Run, r.Serving = "2", true })
+	l.sendReport("a", withLocalData(protocol.LocalData{}), func(r *pair.Report) { r.Engine.Run, r.Serving = "2", true })
 	const want = "lost no logged commit; a restart empties any unlogged tables"
 	if got := l.factsOf(pair.FactTargetMissed); len(got) != 1 || !strings.Contains(got[0], want) {
 		t.Errorf("events: %v", l.facts)

@@ -1,12 +1,14 @@
 package pair
 
+import "github.com/witnessd/witnessd/internal/protocol"
+
 // overrideChecks is how many checks in a row must find a break glass uncontested before it replaces the primary. They
 // are counted, not timed, because a leader that resumes after a stall has yet to read the members' reports.
 const overrideChecks = 3
 
 // overrideWatch is the latest break glass that this leader has learned of.
 type overrideWatch struct {
-	epoch       Epoch
+	epoch       protocol.Epoch
 	since       Instant // when the leader learned of it
 	nextCheck   Instant // checks are one pollInterval apart
 	uncontested int     // checks in a row, up to overrideChecks
@@ -19,7 +21,7 @@ func (o *overrideWatch) isUncontested(rep *Report) bool {
 
 // lacksOverride reports whether a report shows a break glass, on one of the pair's hosts, that the record lacks.
 func (r *Record) lacksOverride(rep *Report) bool {
-	return rep.Override && rep.Epoch > r.Epoch && r.hasHost(rep.EpochPrimary)
+	return rep.Override && rep.Epoch > r.Epoch && r.hasHost(rep.primaryInFile())
 }
 
 // overrideOf returns the report with the highest break-glass epoch (rule R18) that the record lacks, or nil.
@@ -71,13 +73,13 @@ func (w *Watch) contestsOverride(r *Record, h HostID, now Instant) bool {
 	rep := overrideOf(*r, w)
 	v := w.Host(r, h, now)
 	switch {
-	case rep == nil || rep.EpochPrimary == h || r.Stage != StageReady || w.Pending.MovesEpoch:
+	case rep == nil || rep.primaryInFile() == h || r.Stage != StageReady || w.Pending.MovesEpoch:
 		return false
 	case h == r.Primary:
 		return isPrimaryInUse(r, v)
 	}
 	inUse := v.Contact == Reporting && (r.Right == RightLeased || v.Current().HearsPartner)
-	return h == r.Mirror && r.IsReplica(rep.EpochPrimary) && inUse
+	return h == r.Mirror && r.IsReplica(rep.primaryInFile()) && inUse
 }
 
 // ranSinceOverride reports whether a member has answered a challenge since the leader learned of the break glass. A

@@ -51,11 +51,11 @@ func TestBreakGlassAndEarlierTerm(t *testing.T) {
 	l.wantEpoch("b", 1001)
 }
 
-func brokeGlass(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, r.Host }
+func brokeGlass(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, string(r.Host) }
 
 // echoing makes a report that of an agent that supports challenges, and has last received this one.
 func echoing(challenge pair.Instant) func(*pair.Report) {
-	return func(r *pair.Report) { r.Incarnation, r.Challenge = "boot", challenge }
+	return func(r *pair.Report) { r.Incarnation, r.Challenge = "boot", uint64(challenge) }
 }
 
 // tickFor lets time pass on a leader that is not stalled.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -381,7 +382,7 @@ func TestExposeWhileWithheld(t *testing.T) {
 	l := armedLeader(t)
 	l.mustSubmit(pair.ForcedFailoverRequest{AcceptLoss: true})
 	l.applyCommand(pair.StepProcedure{ID: l.r.Procedure.ID, Step: pair.StepWithhold, Timeout: time.Minute})
-	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, r.Revision })
 	if l.r.Right != pair.RightLeased || proposedAny[pair.Expose](l) {
 		t.Errorf("right is %v, proposed %v", l.r.Right, l.proposed)
 	}

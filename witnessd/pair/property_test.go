@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -122,13 +123,13 @@ func (c *oracle) resolvePending(apply bool) {
 func (c *oracle) buildReport(t *rapid.T) pair.Report {
 	c.seq++
 	h := rapid.SampledFrom([]pair.HostID{c.r.Primary, c.r.Mirror}).Draw(t, "host")
-	back := rapid.SampledFrom([]pair.Epoch{0, 0, 0, 0, 1}).Draw(t, "epochs behind")
+	back := rapid.SampledFrom([]protocol.Epoch{0, 0, 0, 0, 1}).Draw(t, "epochs behind")
 	r := pair.Report{
 		Host: h, Start: "1", Sequence: c.seq, FileKnown: true, Epoch: c.r.Epoch - min(back, c.r.Epoch),
 		TermHeard: c.term - rapid.SampledFrom([]pair.Term{0, 0, 0, 1}).Draw(t, "terms behind"),
 		Revision:  c.r.Revision, LongestLease: c.r.LongestLease, AskLease: true,
-		Request:         pair.Request(rapid.IntRange(0, 2).Draw(t, "request")),
-		RequestRevision: c.r.Revision - pair.Revision(rapid.IntRange(0, 1).Draw(t, "revisions behind")),
+		Request:         protocol.Request(rapid.IntRange(0, 2).Draw(t, "request")),
+		RequestRevision: c.r.Revision - protocol.Revision(rapid.IntRange(0, 1).Draw(t, "revisions behind")),
 		Promise:         time.Duration(rapid.IntRange(0, 1).Draw(t, "promise")) * time.Second,
 		HearsPartner:    rapid.Bool().Draw(t, "hears"), Serving: rapid.Bool().Draw(t, "serving"),
 		Unmanaged: rapid.IntRange(0, 9).Draw(t, "unmanaged") == 0,

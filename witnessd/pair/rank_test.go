@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -215,7 +216,7 @@ func TestChoicesForKeptCommits(t *testing.T) {
 		if c.keeper == "c" {
 			l.applyCommand(pair.Arm{Host: "a"})
 		}
-		reportAll := func(released pair.Epoch) {
+		reportAll := func(released protocol.Epoch) {
 			for _, h := range []pair.HostID{"a", "b", "c"} {
 				l.sendReport(h, withReplicaFields, canReclone, holding(1, 50, 2, 99), func(r *pair.Report) {
 					if r.Released, r.Promise = released, 0; h == c.keeper {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
@@ -33,7 +34,7 @@ type Procedure struct {
 	ID     string
 	Kind   ProcedureKind
 	Step   ProcedureStep
-	Epoch  Epoch // the epoch that it ends; an abort or a late step for another epoch is refused
+	Epoch  protocol.Epoch // the epoch that it ends; an abort or a late step for another epoch is refused
 	Target HostID
 	// Timeout bounds the current step. Deadlines are counted by the leader from when it first saw the step;
 	// they never enter the log.
@@ -92,8 +93,8 @@ type Record struct {
 	ID       ID
 	Name     string
 	Stage    Stage
-	Revision Revision
-	Epoch    Epoch
+	Revision protocol.Revision
+	Epoch    protocol.Epoch
 	Primary  HostID
 	Mirror   HostID
 	Members  [2]Member
@@ -123,7 +124,7 @@ type Record struct {
 	// Upgraded is set from when the primary is told to open a new major version. See [Record.IsOutdated].
 	Upgraded Upgraded
 	// RecloneWithdrawn is the revision that withdrew an order to clone the mirror; 0 once the pair is armed again.
-	RecloneWithdrawn Revision
+	RecloneWithdrawn protocol.Revision
 
 	// Marks is how far the pair got, as last logged (rule R27). It also advances without a new revision.
 	Marks lineage.Marks

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // waivedEpochGap exceeds the number of epochs that one host can go through without the other's knowledge. If a
@@ -71,7 +73,7 @@ func (q *checklist) checkNoneAwaited(r *Record, roll *rollCall) {
 // planOverride implements rule R18. If a member is in use, the operator's confirmation was wrong or is outdated, and
 // the recorded primary stays: the overridden host may come back from repair weeks later.
 func planOverride(r *Record, roll *rollCall) Adopt {
-	host := roll.breakGlass.EpochPrimary
+	host := roll.breakGlass.primaryInFile()
 	a := Adopt{Epoch: roll.breakGlass.Epoch + 1, Override: true}
 	switch primary, mirror := roll.find(r.Primary), roll.find(r.Mirror); {
 	case primary.standing == leaseExpired:
@@ -102,22 +104,22 @@ func planAdoption(r *Record, roll *rollCall) Adopt {
 		a.Epoch += waivedEpochGap
 	}
 	rep := roll.newest
-	involvesReplicas := rep.EpochHosts != nil || r.IsReplica(primary) || r.IsReplica(rep.EpochMirror)
+	involvesReplicas := len(rep.EpochHosts) > 0 || r.IsReplica(primary) || r.IsReplica(rep.mirrorInFile())
 	if rep.Epoch == epoch && involvesReplicas {
-		a.Mirror = cmp.Or(rep.EpochMirror, r.Primary) // an epoch file of an earlier release names none
-		a.Replicas = rep.EpochHosts.withoutHost(primary).withoutHost(a.Mirror)
+		a.Mirror = cmp.Or(rep.mirrorInFile(), r.Primary) // an epoch file of an earlier release names none
+		a.Replicas = rep.hostsInFile().withoutHost(primary).withoutHost(a.Mirror)
 	}
 	return a
 }
 
 // latestEpoch returns the highest epoch that the record or one of its hosts knows, and the primary of that epoch.
-func (c *rollCall) latestEpoch(r *Record) (Epoch, HostID) {
+func (c *rollCall) latestEpoch(r *Record) (protocol.Epoch, HostID) {
 	epoch := r.Epoch
 	primary := r.Primary
 	for _, e := range c.hosts {
 		if e.report.FileKnown && e.report.Epoch > epoch {
 			epoch = e.report.Epoch
-			primary = e.report.EpochPrimary
+			primary = e.report.primaryInFile()
 		}
 	}
 	return epoch, primary
@@ -125,7 +127,7 @@ func (c *rollCall) latestEpoch(r *Record) (Epoch, HostID) {
 
 // mayHideEpochAbove reports whether a host of the record has shown no epoch file, or another host claims a later epoch.
 // The epoch that such a host reports is not trusted.
-func (c *rollCall) mayHideEpochAbove(epoch Epoch) bool {
+func (c *rollCall) mayHideEpochAbove(epoch protocol.Epoch) bool {
 	return slices.ContainsFunc(c.hosts, func(e rollEntry) bool {
 		return (e.listed && !e.report.FileKnown) || e.file.epoch > epoch
 	})
@@ -206,7 +208,7 @@ func (WaiveEpochFileRequest) claim(*Record) claim { return claim{ignoresReports:
 // plan returns no command, because a waiver holds only for this leader; see trackWaiver.
 func (req WaiveEpochFileRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal) {
 	rep := newestFile(&w)
-	isUnlistedMirror := namesUnlistedMirror(&r, rep) && req.Host == rep.EpochMirror
+	isUnlistedMirror := namesUnlistedMirror(&r, rep) && req.Host == rep.mirrorInFile()
 	switch {
 	case !r.hasHost(req.Host) && w.unlisted.find(req.Host).epoch == 0 && !isUnlistedMirror:
 		return nil, refuse(ReasonBadSpec, fmt.Sprintf("name %s or %s", r.Members[0].Host, r.Members[1].Host),

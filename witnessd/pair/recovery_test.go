@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // recordOfBackup has primary a and mirror b in epoch 2, and replica c if it is listed.
@@ -45,7 +47,7 @@ func describeEntries(hosts []rollEntry) (text string) {
 // TestRestorePlanForThreeHosts gives each host every epoch file of one history: a was the primary until epoch 2, b in
 // epoch 3, and c in epoch 4. The backup knows c or does not.
 func TestRestorePlanForThreeHosts(t *testing.T) {
-	primaryOf := map[Epoch]HostID{1: "a", 2: "a", 3: "b", 4: "c"}
+	primaryOf := map[protocol.Epoch]HostID{1: "a", 2: "a", 3: "b", 4: "c"}
 	for _, listsC := range []bool{true, false} {
 		r, adopted := recordOfBackup(listsC), map[HostID]bool{}
 		entries := func(h HostID) (list []rollEntry) {
@@ -60,7 +62,7 @@ func TestRestorePlanForThreeHosts(t *testing.T) {
 				list = append(list, rollEntry{host: h, standing: s, listed: true})
 			}
 			for epoch, primary := range primaryOf {
-				file := Report{Host: h, FileKnown: true, Epoch: epoch, EpochPrimary: primary}
+				file := Report{Host: h, FileKnown: true, Epoch: epoch, EpochPrimary: string(primary)}
 				list = append(list, rollEntry{host: h, standing: heard, listed: true, report: file},
 					rollEntry{host: h, standing: awaited, listed: true, report: file})
 			}
@@ -105,7 +107,7 @@ func TestBreakGlassPlanForThreeHosts(t *testing.T) {
 		return list
 	}
 	for _, m := range r.Hosts() {
-		glass := &Report{Host: m.Host, Override: true, Epoch: 1_000_002, EpochPrimary: m.Host}
+		glass := &Report{Host: m.Host, Override: true, Epoch: 1_000_002, EpochPrimary: string(m.Host)}
 		for hosts := range combineEntries(entries) {
 			a, v := planRecovery(r, &rollCall{hosts: hosts, newest: glass, breakGlass: glass})
 			if v.OK() == slices.ContainsFunc(hosts, isAwaited) {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -27,7 +28,7 @@ func TestRelease(t *testing.T) {
 		name  string
 		story func(l *leader)
 		// The epoch afterwards, and whose it is.
-		epoch   pair.Epoch
+		epoch   protocol.Epoch
 		primary pair.HostID
 	}{
 		{"reported by the primary: promoted at once", func(l *leader) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
@@ -92,7 +93,7 @@ func announceReplica(r Record, w Watch, rep *Report) (Watch, []Action) {
 	p := &w.lastKnown(r, r.Primary).Report
 	m, changed := changedMember(r, *rep)
 	busy := r.Procedure != nil && !r.InMaintenance() // an upgrade learns from this that the replica was cloned
-	mustYield := w.Pending.Active || busy || p.Request == RequestExpose
+	mustYield := w.Pending.Active || busy || p.Request == protocol.RequestExpose
 	awaitsPrimary := known.ServiceAddress == "" && r.Stage == StageReady && p.Revision != r.Revision
 	if !changed || mustYield || awaitsPrimary || agentAhead(r, w) != "" {
 		return w, nil
@@ -163,7 +164,7 @@ func (req AddReplicaRequest) joinedAfterBackup(r *Record, w *Watch) bool {
 		return f.instance == req.Replica.Instance
 	}
 	primary, _ := r.Member(r.Primary)
-	namedByNewest := newest.Epoch > r.Epoch && (h == newest.EpochPrimary || h == newest.EpochMirror)
+	namedByNewest := newest.Epoch > r.Epoch && (h == newest.primaryInFile() || h == newest.mirrorInFile())
 	hasLaterCopy := own != nil && own.Epoch > r.Epoch && own.Engine.SystemID != "" &&
 		own.Engine.SystemID == primary.SystemID
 	return namedByNewest || hasLaterCopy

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -244,7 +245,7 @@ func TestPredictionWhileAStrictPairsMirrorReturns(t *testing.T) {
 func TestReplicaRestartHoldsNothingUp(t *testing.T) {
 	l := leaderWithSpare(t, "c")
 	l.mustSubmit(pair.RestartRequest{Replica: "c"})
-	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, l.r.Revision })
+	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestArm, l.r.Revision })
 	l.sendReport("a", func(r *pair.Report) { r.AskSwitchover = true })
 	if p := l.r.Procedure; !l.r.Armed() || p == nil || p.Kind != pair.KindSwitchover {
 		t.Errorf("right is %v, procedure %+v", l.r.Right, p)

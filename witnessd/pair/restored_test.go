@@ -5,15 +5,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // TestAdoption checks rule R15.
 func TestAdoption(t *testing.T) {
-	file := func(epoch pair.Epoch, primary pair.HostID, longest time.Duration) func(*pair.Report) {
+	file := func(epoch protocol.Epoch, primary pair.HostID, longest time.Duration) func(*pair.Report) {
 		return func(r *pair.Report) {
-			r.Epoch, r.EpochPrimary, r.LongestLease, r.Revision = epoch, primary, longest, 900
+			r.Epoch, r.EpochPrimary, r.LongestLease, r.Revision = epoch, string(primary), longest, 900
 			r.AskLease, r.Serving, r.FileKnown = false, false, epoch > 0
 		}
 	}
@@ -21,8 +22,8 @@ func TestAdoption(t *testing.T) {
 		name    string
 		a, b    func(*pair.Report)
 		speak   pair.HostID
-		after   time.Duration // adopted at this instant, and not a millisecond before
-		epoch   pair.Epoch    // 0: never
+		after   time.Duration  // adopted at this instant, and not a millisecond before
+		epoch   protocol.Epoch // 0: never
 		primary pair.HostID
 	}{
 		{"both remember what the record does", file(1, "a", 3*time.Second), file(1, "a", 3*time.Second), "",
@@ -134,7 +135,7 @@ func TestAhead(t *testing.T) {
 			l.sendReport("b", more, func(r *pair.Report) { r.Promise = 0 })
 			l.at(10 * time.Second)
 			l.sendReport("b", more, func(r *pair.Report) { r.Promise = 0 })
-			l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+			l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, r.Revision })
 			l.tick()
 			if l.r != before {
 				t.Errorf("decided: %v", l.proposed)

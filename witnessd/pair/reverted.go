@@ -1,12 +1,16 @@
 package pair
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/protocol"
+)
 
 // This file records that a host is older than the pair (rule R27), or that a standby keeps commits (rule R28). No
 // decision depends on these events.
 
 // trackOlderNote carries olderNoted over from the previous report until the host has recovered.
-func (s *LastReport) trackOlderNote(previous Epoch) {
+func (s *LastReport) trackOlderNote(previous protocol.Epoch) {
 	if rep := &s.Report; rep.LacksMark || rep.KeepsCommits || !rep.Engine.Following {
 		s.olderNoted = previous
 	}

@@ -100,7 +100,7 @@ func takeRollCall(r Record, w Watch, now Instant) rollCall {
 		}
 		c.hosts = append(c.hosts, e)
 	}
-	if c.breakGlass != nil && c.breakGlass.EpochPrimary != r.Primary {
+	if c.breakGlass != nil && c.breakGlass.primaryInFile() != r.Primary {
 		c.callMembers(&r, &w, now)
 	}
 	if awaitsAdoption(r, w) {
@@ -148,7 +148,7 @@ func (c *rollCall) callMembers(r *Record, w *Watch, now Instant) {
 	// waits until the primary has reported again, or the mirror may take over.
 	reportedSince := w.lastKnown(*r, r.Primary).At >= w.lastKnown(*r, c.breakGlass.Host).At
 	confirmed := primary.standing == provedRunning && reportedSince
-	if r.IsReplica(c.breakGlass.EpochPrimary) && r.Right == RightLeased && !confirmed {
+	if r.IsReplica(c.breakGlass.primaryInFile()) && r.Right == RightLeased && !confirmed {
 		members := withoutReplicas(*w)
 		runsOnMirrorLeases := w.lastKnown(*r, r.Mirror).At >= w.LeaseUntil.Add(r.LongestLease)
 		switch {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -21,8 +22,8 @@ func namesMirrorC(r *pair.Report) {
 }
 
 // reportsEpoch makes a report that of the primary of an epoch, on an instance named other.
-func reportsEpoch(epoch pair.Epoch) func(*pair.Report) {
-	return func(r *pair.Report) { r.Epoch, r.EpochPrimary, r.Member.Instance = epoch, r.Host, "other" }
+func reportsEpoch(epoch protocol.Epoch) func(*pair.Report) {
+	return func(r *pair.Report) { r.Epoch, r.EpochPrimary, r.Member.Instance = epoch, string(r.Host), "other" }
 }
 
 func TestExplainNamesEachWait(t *testing.T) {

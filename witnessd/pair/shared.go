@@ -7,6 +7,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Setting is one database setting, in the engine's own syntax.
@@ -16,17 +18,17 @@ type Setting struct{ Name, Value string }
 // The witness only stores the text and limits its size; the hosts validate it against their engine.
 type Shared struct {
 	// Revision is the record's revision at which this configuration was set. Hosts report which revision they have.
-	Revision Revision
+	Revision protocol.Revision
 	Settings []Setting // sorted by name
 	Logins   []string  // pg_hba.conf rules, in order
 }
 
 // SharedState is a host's progress in applying the shared configuration.
 type SharedState struct {
-	Revision       Revision // the revision that the host has applied or rejected
-	Refused        []string // rejected entries; if there are any, nothing of that revision is applied
-	WithoutEffect  []string // entries that are in the host's files but overridden
-	RestartPending []string // settings that await a restart, including those changed locally
+	Revision       protocol.Revision // the revision that the host has applied or rejected
+	Refused        []string          // rejected entries; if there are any, nothing of that revision is applied
+	WithoutEffect  []string          // entries that are in the host's files but overridden
+	RestartPending []string          // settings that await a restart, including those changed locally
 }
 
 // Limits on the shared configuration, which each node keeps in memory and sends to hosts in full.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Rules R23 and R24: automatic site failover. While the pair is site-armed, its primary needs a site lease from
@@ -82,12 +84,13 @@ func SiteCandidate(r Record, w Watch, now Instant) HostID {
 func requestedSiteCommand(r *Record, rep *Report) (Body, bool) {
 	switch {
 	case r.Stage != StageReady || rep.Host != r.Primary || rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision:
-	case rep.SiteRequest == SiteRequestDisarm:
+	case rep.SiteRequest == protocol.SiteRequestDisarm:
 		return DisarmSite{Cause: "the site standby is unreachable or has fallen behind"}, true
 	case r.SiteStandby != "" && !rep.StopsIfFrozen:
 		return DisarmSite{Cause: fmt.Sprintf("no watchdog would stop %s if its agent froze", r.Primary)}, true
-	case rep.SiteRequest == SiteRequestArm && rep.Request == RequestNone:
-		return ArmSite{Standby: rep.SiteStandby}, r.SiteStandby == "" && r.mayBeSiteStandby(rep.SiteStandby)
+	case rep.SiteRequest == protocol.SiteRequestArm && rep.Request == protocol.RequestNone:
+		standby := HostID(rep.SiteStandby)
+		return ArmSite{Standby: standby}, r.SiteStandby == "" && r.mayBeSiteStandby(standby)
 	}
 	return nil, false
 }

@@ -1,6 +1,10 @@
 package pair
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/protocol"
+)
 
 // Priority orders the changes that thousands of pairs can need at the same moment. The leader has a limited number of
 // slots for them, because each change is followed by several reports. Lower values go first.
@@ -22,7 +26,7 @@ type slot struct {
 	available bool     // during one step: a change may begin
 	waiting   Priority // the priority of the change that found no slot
 	// The slot is held until the primary reports a revision above this one, or until the deadline.
-	revision Revision
+	revision protocol.Revision
 	until    Instant // 0: it is not held; Never: the change is not recorded yet
 }
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // Step handles one event at the given instant and returns the updated watch and the actions to take. It never
@@ -118,7 +120,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 // trackRelease records a release reported by either host (rule R9). A release counts only if the current primary
 // made it, for the current epoch.
 func trackRelease(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
-	epoch := Epoch(0)
+	epoch := protocol.Epoch(0)
 	relayed := e.Report.Host == r.Mirror
 	switch e.Report.Host {
 	case r.Primary:
@@ -165,10 +167,10 @@ func requestedCommand(r Record, w Watch, rep Report) (Body, bool) {
 	}
 	fromPrimary := r.Stage == StageReady && rep.Host == r.Primary
 	outdated := rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochEnding(r)
-	if rep.Request == RequestNone || !fromPrimary || outdated {
+	if rep.Request == protocol.RequestNone || !fromPrimary || outdated {
 		return nil, false
 	}
-	if rep.Request == RequestExpose {
+	if rep.Request == protocol.RequestExpose {
 		return Expose{Host: rep.Host, Cause: orNone(rep.RequestCause)}, !leasesWithheld(r)
 	}
 	if r.IsOutdated(r.Mirror) != r.IsOutdated(r.Primary) {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/witnessd/witnessd/internal/protocol"
 )
 
 // maxUnlisted bounds what hosts outside a pair can make the leader store. It is more than the hosts of any pair.
@@ -14,7 +16,7 @@ const maxUnlisted = 32
 type unlistedFile struct {
 	host     HostID
 	instance string
-	epoch    Epoch // 0: the host has not reported, but was waived as the mirror that another host's file names
+	epoch    protocol.Epoch // 0: the host has not reported, but was waived as the mirror that another host's file names
 	waived   bool
 }
 
@@ -40,7 +42,7 @@ func (files unlistedFiles) with(f unlistedFile) unlistedFiles {
 	return append(others, f)
 }
 
-func (files unlistedFiles) latestEpoch() (latest Epoch) {
+func (files unlistedFiles) latestEpoch() (latest protocol.Epoch) {
 	for _, f := range files {
 		latest = max(latest, f.epoch)
 	}
@@ -58,9 +60,9 @@ func (w *Watch) trackUnlisted(r *Record, rep *Report) {
 func unlistedHost(r Record, w *Watch) (Replica, bool) {
 	for i := range w.hostCount() {
 		s := w.reportAt(i)
-		for _, c := range s.Report.EpochHosts.All() {
-			if s.Report.Epoch >= r.Epoch && !r.hasHost(c.Host) {
-				return c, true
+		for _, c := range s.Report.EpochHosts {
+			if s.Report.Epoch >= r.Epoch && !r.hasHost(HostID(c.Host)) {
+				return asReplica(c), true
 			}
 		}
 	}
@@ -71,7 +73,7 @@ func unlistedHost(r Record, w *Watch) (Replica, bool) {
 // was restored. Until a member reports, that host may have the only copy, so it must not be told that it was removed,
 // which stops its database. Nor is it added: any host could join any pair on its own word (rule R25).
 func MayBeForgotten(r *Record, w *Watch, rep *Report) bool {
-	fromFormerWitness := rep.EpochHosts != nil && rep.Revision.Generation() < r.Revision.Generation()
+	fromFormerWitness := len(rep.EpochHosts) > 0 && rep.Revision.Generation() < r.Revision.Generation()
 	memberHasReported := w.Seen[0].Heard || w.Seen[1].Heard
 	return r.Stage != StageRemoved && fromFormerWitness && !memberHasReported
 }
@@ -89,7 +91,7 @@ func unannouncedReplica(r Record, w *Watch) (Member, bool) {
 }
 
 // checkPrimaryIsListed requires that an operator adds a primary that joined a pair without replicas after the backup.
-func (q *checklist) checkPrimaryIsListed(r *Record, roll *rollCall, epoch Epoch, primary HostID) {
+func (q *checklist) checkPrimaryIsListed(r *Record, roll *rollCall, epoch protocol.Epoch, primary HostID) {
 	ok := r.hasHost(primary)
 	q.require(ok, "the primary is a member of the pair", ReasonHostConflict, func() string {
 		return fmt.Sprintf("the primary of epoch %d is %s", epoch, primary) + either(ok, "", fmt.Sprintf(
@@ -100,7 +102,7 @@ func (q *checklist) checkPrimaryIsListed(r *Record, roll *rollCall, epoch Epoch,
 // namesUnlistedMirror reports whether the mirror of a pair without replicas was replaced after the backup. The record
 // cannot add the new mirror as unlistedHost does, because the report does not name its instance.
 func namesUnlistedMirror(r *Record, rep *Report) bool {
-	return rep.EpochHosts == nil && rep.Epoch > r.Epoch && rep.EpochMirror != "" && !r.hasHost(rep.EpochMirror)
+	return len(rep.EpochHosts) == 0 && rep.Epoch > r.Epoch && rep.EpochMirror != "" && !r.hasHost(rep.mirrorInFile())
 }
 
 // checkUnlistedMirror requires proof that such a mirror has not taken over, or it would accept writes beside the
@@ -111,7 +113,7 @@ func (q *checklist) checkUnlistedMirror(r *Record, roll *rollCall) {
 	if !namesUnlistedMirror(r, primary) {
 		return
 	}
-	mirror := roll.find(primary.EpochMirror)
+	mirror := roll.find(primary.mirrorInFile())
 	notReplaced := (primary.Serving && !primary.Override) || primary.HearsPartner
 	ok := (roll.find(primary.Host).current && notReplaced) || mirror.standing == waived
 	q.require(ok, string(mirror.host)+" has not taken over", ReasonFileMissing, func() string {
@@ -129,7 +131,7 @@ func (q *checklist) checkUnlistedMirror(r *Record, roll *rollCall) {
 
 // checkUnlistedFiles requires that an operator adds or gives up each host whose epoch no listed host knows. That host
 // may have the only copy of acknowledged commits, or even accept writes.
-func (q *checklist) checkUnlistedFiles(r *Record, roll *rollCall, known Epoch) {
+func (q *checklist) checkUnlistedFiles(r *Record, roll *rollCall, known protocol.Epoch) {
 	for _, e := range roll.hosts {
 		if e.file.epoch <= known {
 			continue

@@ -22,7 +22,7 @@ func TestHostsOfDifferentVersionsDoNotArm(t *testing.T) {
 	l := formedLeader(t)
 	l.r.Members[1].SystemID, l.r.Upgraded = "6", pair.Upgraded{Version: 16, OldSystemID: "6"}
 	l.step(&pair.ReportReceived{Report: pair.Report{Host: "b", Start: "2", Sequence: 99}, Receipt: l.now})
-	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, l.r.Revision })
+	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestArm, l.r.Revision })
 	if l.r.Armed() {
 		t.Error("armed")
 	}

@@ -17,9 +17,9 @@ type LastReport struct {
 	due      Instant // when its next report is expected
 	nudgedAt Instant // when that report was last requested
 
-	replicatedAt Instant // of the last report in which the host replicated; for display only
-	heldFrom     uint64  // a primary's position when it first reported that commits wait; for estimates only
-	olderNoted   Epoch   // in which olderDue has returned a note about this host; 0: none since it last replicated
+	replicatedAt Instant        // of the last report in which the host replicated; for display only
+	heldFrom     uint64         // a primary's position when it first reported that commits wait; for estimates only
+	olderNoted   protocol.Epoch // in which olderDue has returned a note about this host; 0: none since it last replicated
 
 	durability protocol.DurabilityFindings // see trackDurability
 }
@@ -98,7 +98,7 @@ type Watch struct {
 	epochSince Instant // when this leader applied the current epoch; 0: an earlier one did. For display only.
 
 	// Released is the highest epoch that either host has reported as released.
-	Released           Epoch
+	Released           protocol.Epoch
 	ReleasedEverything bool
 	ReleasedAt         Instant
 	releaseRelayed     bool // only the mirror has reported that release
@@ -123,9 +123,9 @@ type Watch struct {
 	// agreed is set while both epoch files hold the record's revision. agreedSince is when that began (R12).
 	agreed      bool
 	agreedSince Instant
-	noted       Epoch // epoch for which a "would fail over" or "suspended" note was written
+	noted       protocol.Epoch // epoch for which a "would fail over" or "suspended" note was written
 	// trial is the revision of the shared configuration on trial. trialSince is when this leader first saw it.
-	trial      Revision
+	trial      protocol.Revision
 	trialSince Instant
 	waived     [2]bool // an operator has waived this host's epoch file (R15)
 	unlisted   unlistedFiles

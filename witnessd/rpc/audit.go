@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/sys/logqueue"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -29,7 +30,7 @@ type auditedCall struct {
 	req      any
 	pair     pair.ID // resolved on arrival, because the call may remove the pair
 	pairName string
-	basedOn  pair.Revision // the revision the change was based on; initially the revision on arrival
+	basedOn  protocol.Revision // the revision the change was based on; initially the revision on arrival
 	// recorded is set if the audit record is already written, or is part of the change's own log entry.
 	recorded bool
 }
@@ -52,7 +53,7 @@ func auditedCallOf(ctx context.Context) *auditedCall {
 type auditor struct{ *Server }
 
 // SetBasedOn notes the revision on which the arbiter evaluated the call.
-func (s auditor) SetBasedOn(ctx context.Context, r pair.Revision) { auditedCallOf(ctx).basedOn = r }
+func (s auditor) SetBasedOn(ctx context.Context, r protocol.Revision) { auditedCallOf(ctx).basedOn = r }
 
 // Commit commits a ledger entry together with its audit record, so that losing the leader leaves both or neither.
 // With a nil entry it commits only the record, before the response is sent. Changes that package pair decides
@@ -180,7 +181,7 @@ func outcomeOf(err error) string {
 }
 
 // subjectOf identifies the pair or cluster that a request refers to. An unknown one has only a name.
-func (s *Server) subjectOf(req any) (_ pair.ID, name string, _ pair.Revision) {
+func (s *Server) subjectOf(req any) (_ pair.ID, name string, _ protocol.Revision) {
 	switch m := req.(type) {
 	case clusterRequest:
 		r, _ := s.node.Ledger.FindCluster(m.GetCluster())

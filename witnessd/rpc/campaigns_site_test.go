@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 
 	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fake/identitytest"
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -50,7 +51,7 @@ func (c *quickTerm) seedLostSite(t *testing.T) {
 		Report: pair.Report{
 			Host: "db3", Sequence: 1, Epoch: 1, Followed: 1, PrimaryPosition: 900,
 			Engine: pair.Engine{Promotable: true, Position: 600},
-			Lag:    pair.ReplicaLag{Contact: time.Second, Missing: 3 * time.Second},
+			Lag:    protocol.ReplicaLag{Contact: time.Second, Missing: 3 * time.Second},
 		}}, quickNow)
 }
 

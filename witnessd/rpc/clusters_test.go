@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fake/corosynctest"
@@ -78,7 +79,7 @@ func (c *quickTerm) ReadClusters(_ context.Context, nameOrID string) (all []lead
 	return all, nil
 }
 
-func (c *quickTerm) ChangeCluster(_ context.Context, q leader.ClusterRequest) (leader.ClusterSnapshot, pair.Revision, error) {
+func (c *quickTerm) ChangeCluster(_ context.Context, q leader.ClusterRequest) (leader.ClusterSnapshot, protocol.Revision, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r, exists := c.ledger.FindCluster(q.Cluster)

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -58,13 +59,13 @@ func TestPolicyOvertaken(t *testing.T) {
 	for _, c := range []struct {
 		what    string
 		between func()
-		expect  func(before pair.Revision) pair.Revision
+		expect  func(before protocol.Revision) protocol.Revision
 		reason  pair.Reason
 	}{
-		{"any revision", toPatient, func(pair.Revision) pair.Revision { return 0 }, ""},
-		{"the revision before", toPatient, func(r pair.Revision) pair.Revision { return r }, pair.ReasonStaleRevision},
-		{"the revision to come", toPatient, func(r pair.Revision) pair.Revision { return r + 1 }, pair.ReasonStaleRevision},
-		{"another pair of that name", again, func(pair.Revision) pair.Revision { return 0 }, ""},
+		{"any revision", toPatient, func(protocol.Revision) protocol.Revision { return 0 }, ""},
+		{"the revision before", toPatient, func(r protocol.Revision) protocol.Revision { return r }, pair.ReasonStaleRevision},
+		{"the revision to come", toPatient, func(r protocol.Revision) protocol.Revision { return r + 1 }, pair.ReasonStaleRevision},
+		{"another pair of that name", again, func(protocol.Revision) protocol.Revision { return 0 }, ""},
 	} {
 		b.reset(t)
 		term := &overtaken{b.term, c.between}

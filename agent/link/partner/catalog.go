@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -26,7 +26,7 @@ func (p *Partners) ReadCatalog(ctx context.Context, host, pair string, request [
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).ReadCatalog(ctx,
-		&witnessv1.ReadCatalogRequest{Pair: transport.ToUTF8(pair), Request: request})
+		&witnessv1.ReadCatalogRequest{Pair: wire.ToUTF8(pair), Request: request})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return nil, fmt.Errorf("ask the agent of %s for its catalog: %w", host, errors.ErrUnsupported)
@@ -53,7 +53,7 @@ func (a *partnerServer) ReadCatalog(
 	defer cancel()
 	response, err := read(ctx, who.name, m.GetPair(), m.GetRequest())
 	if err != nil {
-		return nil, status.Error(codes.FailedPrecondition, transport.ToUTF8(err.Error()))
+		return nil, status.Error(codes.FailedPrecondition, wire.ToUTF8(err.Error()))
 	}
 	return &witnessv1.ReadCatalogResponse{Response: response}, nil
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -23,7 +24,7 @@ func (p *Partners) ServerCertificate(ctx context.Context, host, pair string) ([]
 	ctx, cancel := context.WithTimeout(ctx, transport.OpenTimeout)
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).ServerCertificate(ctx,
-		&witnessv1.ServerCertificateRequest{Pair: transport.ToUTF8(pair)})
+		&witnessv1.ServerCertificateRequest{Pair: wire.ToUTF8(pair)})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return nil, fmt.Errorf(action, host, errors.ErrUnsupported)
@@ -50,7 +51,7 @@ func (a *partnerServer) ServerCertificate(
 	defer cancel()
 	certificates, err := read(ctx, who.name, m.GetPair())
 	if err != nil {
-		return nil, status.Error(codes.FailedPrecondition, transport.ToUTF8(err.Error()))
+		return nil, status.Error(codes.FailedPrecondition, wire.ToUTF8(err.Error()))
 	}
 	return &witnessv1.ServerCertificateResponse{Certificates: certificates}, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/link/transport"
 	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -127,7 +128,7 @@ func (c *partnerClient) runStream(
 // R7), and the address may be outdated.
 func (c *partnerClient) checkResponse(m *witnessv1.LinkResponse) error {
 	if m.GetHost() != c.host {
-		return transport.Malformed("%s is answered by host %q, not by %s", c.address, transport.LimitText(m.GetHost()),
+		return transport.Malformed("%s is answered by host %q, not by %s", c.address, wire.LimitText(m.GetHost()),
 			c.host)
 	}
 	return transport.CheckPairs(m.GetPairs())

@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/link/transport"
 	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -96,7 +97,7 @@ func fetchDescription(
 	ctx, cancel := context.WithTimeout(ctx, transport.OpenTimeout)
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).Describe(ctx,
-		&witnessv1.DescribeRequest{Pair: transport.ToUTF8(pair), Known: known.stamp},
+		&witnessv1.DescribeRequest{Pair: wire.ToUTF8(pair), Known: known.stamp},
 		grpc.MaxCallRecvMsgSize(MaxDescription+1024))
 	switch {
 	case status.Code(err) == codes.Unimplemented:

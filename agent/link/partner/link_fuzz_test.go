@@ -20,6 +20,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -59,7 +60,7 @@ func (l *loop) handleRequest(
 	defer l.mu.Unlock()
 	for _, s := range says {
 		if from == "" || s.Pair == "" || len(s.Pair) > transport.MaxName || s.Longest < 0 || s.Longest > transport.MaxLength ||
-			s.Lease < 0 || s.Lease > transport.MaxLength || len(s.Refused) > transport.MaxText || len(s.Engine.Step) > transport.MaxText {
+			s.Lease < 0 || s.Lease > transport.MaxLength || len(s.Refused) > wire.MaxText || len(s.Engine.Step) > wire.MaxText {
 			l.invalid = from + " says " + s.Pair
 		}
 	}
@@ -164,7 +165,7 @@ func playPartner(t *testing.T, client witnessv1.PartnerServiceClient, course []*
 			return
 		}
 		if code := status.Code(err); err != nil {
-			if code != codes.InvalidArgument && code != codes.ResourceExhausted || len(err.Error()) > transport.MaxText {
+			if code != codes.InvalidArgument && code != codes.ResourceExhausted || len(err.Error()) > wire.MaxText {
 				t.Fatalf("the link ended with %v: %.300s", code, err.Error())
 			}
 			return

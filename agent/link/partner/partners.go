@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/routing/vip"
 	"github.com/witnessd/witnessd/internal/identity"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -192,7 +193,7 @@ func (p *Partners) Send(host string, sequence uint64, says []lease.PartnerMessag
 	defer p.mu.Unlock()
 	if c := p.callers[host]; c != nil && c.out != nil {
 		c.out.Put(&witnessv1.LinkRequest{
-			Host: transport.ToUTF8(p.options.Host), Start: transport.ToUTF8(p.options.Start), Sequence: sequence,
+			Host: wire.ToUTF8(p.options.Host), Start: wire.ToUTF8(p.options.Start), Sequence: sequence,
 			Pairs: transport.EncodePartnerPairs(says),
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/witnessd/witnessd/agent/link/transport"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -23,7 +24,7 @@ func (p *Partners) Password(ctx context.Context, host, pair string) (string, err
 	ctx, cancel := context.WithTimeout(ctx, transport.OpenTimeout)
 	defer cancel()
 	m, err := witnessv1.NewPartnerServiceClient(conn).Password(ctx,
-		&witnessv1.PasswordRequest{Pair: transport.ToUTF8(pair)})
+		&witnessv1.PasswordRequest{Pair: wire.ToUTF8(pair)})
 	if err != nil {
 		return "", fmt.Errorf("ask the agent of %s for the replication password: %w", host, err)
 	}

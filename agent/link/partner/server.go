@@ -19,6 +19,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/link/transport"
 	"github.com/witnessd/witnessd/internal/identity/connlimit"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	"github.com/witnessd/witnessd/internal/sys/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -99,7 +100,7 @@ func (a *partnerServer) receiveRequests(
 		}
 		if who.proved && who.name != m.GetHost() {
 			return status.Errorf(codes.PermissionDenied, "host %s claims to be host %q", who.name,
-				transport.LimitText(m.GetHost()))
+				wire.LimitText(m.GetHost()))
 		}
 		if err := a.partners.checkPartner(who); err != nil { // the partner may have been replaced
 			return err
@@ -166,7 +167,7 @@ func (a *partnerServer) callHandler(ctx context.Context, m *witnessv1.LinkReques
 	}
 	o := a.partners.options
 	return &witnessv1.LinkResponse{
-		Host: transport.ToUTF8(o.Host), Start: transport.ToUTF8(o.Start), Sequence: m.GetSequence(),
+		Host: wire.ToUTF8(o.Host), Start: wire.ToUTF8(o.Start), Sequence: m.GetSequence(),
 		Pairs: transport.EncodePartnerPairs(says), HighestSequence: a.partners.recordSequence(m),
 	}, nil
 }

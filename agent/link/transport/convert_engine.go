@@ -12,7 +12,7 @@ func EngineState(e lease.Observation) *witnessv1.EngineState {
 	return &witnessv1.EngineState{
 		Running:        e.Running,
 		Role:           e.Role.String(),
-		SystemId:       ToUTF8(e.SystemID),
+		SystemId:       wire.ToUTF8(e.SystemID),
 		Timeline:       e.Timeline,
 		Position:       e.Position,
 		MirrorAttached: e.MirrorAttached,
@@ -20,26 +20,26 @@ func EngineState(e lease.Observation) *witnessv1.EngineState {
 		Commits:        e.Commits.String(),
 		Following:      e.Following,
 		Promotable:     e.Promotable,
-		NotPromotable:  LimitText(e.NotPromotable),
-		Step:           LimitText(e.Step),
+		NotPromotable:  wire.LimitText(e.NotPromotable),
+		Step:           wire.LimitText(e.Step),
 		Replayed:       e.Replayed,
-		Warning:        LimitText(e.Warning),
+		Warning:        wire.LimitText(e.Warning),
 		Warnings:       EncodeWarnings(e.Warnings),
-		LossBound:      EncodeDuration(e.LossBound),
+		LossBound:      wire.EncodeDuration(e.LossBound),
 		NeedsRelease:   e.NeedsRelease,
-		ServeIn:        EncodeDuration(e.ServeIn),
+		ServeIn:        wire.EncodeDuration(e.ServeIn),
 		Watched:        e.Watched,
 		Databases:      encodeDatabases(e.Databases),
 		CertWarning:    e.CertWarning,
 		OnlyKept:       e.OnlyKept,
-		Run:            LimitText(e.Run),
-		Lacks:          EncodeDuration(e.Lacks),
+		Run:            wire.LimitText(e.Run),
+		Lacks:          wire.EncodeDuration(e.Lacks),
 		LacksMore:      e.LacksMore,
-		CommitWait:     EncodeDuration(e.CommitWait),
+		CommitWait:     wire.EncodeDuration(e.CommitWait),
 		CommitRate:     e.CommitRate,
-		ServerVersion:  LimitText(e.ServerVersion),
+		ServerVersion:  wire.LimitText(e.ServerVersion),
 		MaxReplicas:    uint32(max(0, e.MaxReplicas)),
-		ReplicaLimit:   LimitText(e.ReplicaLimit),
+		ReplicaLimit:   wire.LimitText(e.ReplicaLimit),
 		Retain:         e.Retain,
 		Async:          e.Async,
 		ReplicasWait:   e.ReplicasWait,
@@ -51,10 +51,11 @@ func encodeDatabases(list []lease.Database) []*witnessv1.DatabaseState {
 	var out []*witnessv1.DatabaseState
 	for _, d := range list {
 		m := &witnessv1.DatabaseState{
-			Name: ToUTF8(d.Name), Role: ToUTF8(d.Role), Status: ToUTF8(d.Status), Detail: LimitText(d.Detail),
+			Name: wire.ToUTF8(d.Name), Role: wire.ToUTF8(d.Role), Status: wire.ToUTF8(d.Status),
+			Detail: wire.LimitText(d.Detail),
 		}
 		for _, s := range d.Sets {
-			m.Sets = append(m.Sets, ToUTF8(s))
+			m.Sets = append(m.Sets, wire.ToUTF8(s))
 		}
 		out = append(out, m)
 	}
@@ -81,13 +82,14 @@ func engineOf(m *witnessv1.EngineState) lease.Observation {
 		ReplicasWait:   m.GetReplicasWait(),
 		History:        wire.ToHistory(m.GetHistory()),
 		Shown: lease.Shown{
-			ServerVersion: LimitText(m.GetServerVersion()),
-			NotPromotable: LimitText(m.GetNotPromotable()), Step: LimitText(m.GetStep()), Warning: LimitText(m.GetWarning()),
+			ServerVersion: wire.LimitText(m.GetServerVersion()),
+			NotPromotable: wire.LimitText(m.GetNotPromotable()), Step: wire.LimitText(m.GetStep()),
+			Warning:     wire.LimitText(m.GetWarning()),
 			CertWarning: m.GetCertWarning(), ServeIn: m.GetServeIn().AsDuration(), Databases: databasesOf(m.GetDatabases()),
 			Lacks: m.GetLacks().AsDuration(), LacksMore: m.GetLacksMore(), OnlyKept: m.GetOnlyKept(),
 			CommitWait: m.GetCommitWait().AsDuration(), CommitRate: commitRateOf(m),
 			Warnings: warningsOf(m.GetWarnings()), Retain: m.GetRetain(), Async: m.GetAsync(),
-			MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: LimitText(m.GetReplicaLimit()),
+			MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: wire.LimitText(m.GetReplicaLimit()),
 		},
 	}
 }
@@ -103,7 +105,8 @@ func databasesOf(list []*witnessv1.DatabaseState) []lease.Database {
 	var out []lease.Database
 	for _, m := range list {
 		out = append(out, lease.Database{
-			Name: m.GetName(), Sets: m.GetSets(), Role: m.GetRole(), Status: m.GetStatus(), Detail: LimitText(m.GetDetail()),
+			Name: m.GetName(), Sets: m.GetSets(), Role: m.GetRole(), Status: m.GetStatus(),
+			Detail: wire.LimitText(m.GetDetail()),
 		})
 	}
 	return out

@@ -2,11 +2,9 @@ package transport
 
 import (
 	"cmp"
-	"time"
-
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -16,34 +14,34 @@ func EncodePartnerPairs(list []lease.PartnerMessage) []*witnessv1.PartnerSays {
 	out := make([]*witnessv1.PartnerSays, len(list))
 	for i, s := range list {
 		out[i] = &witnessv1.PartnerSays{
-			Pair:               ToUTF8(s.Pair),
+			Pair:               wire.ToUTF8(s.Pair),
 			Epoch:              uint64(s.Epoch),
-			Primary:            ToUTF8(s.Primary),
+			Primary:            wire.ToUTF8(s.Primary),
 			Revision:           uint64(s.Revision),
-			LongestLease:       EncodeDuration(s.Longest),
+			LongestLease:       wire.EncodeDuration(s.Longest),
 			Released:           uint64(s.Released),
 			ReleasedEverything: s.ReleasedEverything,
 			AskLease:           s.AskLease,
-			Lease:              EncodeDuration(s.Lease),
-			Refused:            LimitText(s.Refused),
+			Lease:              wire.EncodeDuration(s.Lease),
+			Refused:            wire.LimitText(s.Refused),
 			ReleaseAsked:       uint64(s.ReleaseAsked),
 			ShuttingDown:       s.ShuttingDown,
 			MirrorOptional:     s.MirrorOptional,
 			WitnessUnreachable: s.WitnessUnreachable,
 			Engine:             EngineState(s.Engine),
-			GateAddress:        ToUTF8(s.GateAddress),
+			GateAddress:        wire.ToUTF8(s.GateAddress),
 			PausesPoolers:      s.PausesPoolers,
 			Serving:            s.Serving,
 			Addresses:          s.Addresses,
-			Incarnation:        ToUTF8(s.Incarnation),
+			Incarnation:        wire.ToUTF8(s.Incarnation),
 			Established:        s.Established,
 			Contested:          s.Contested,
-			IncumbentAge:       EncodeDuration(s.IncumbentAge),
+			IncumbentAge:       wire.EncodeDuration(s.IncumbentAge),
 			Override:           s.Override,
-			Mirror:             ToUTF8(s.Mirror),
-			AskSiteLease:       ToUTF8(s.AskSiteLease),
-			SiteLease:          EncodeDuration(s.SiteLease),
-			EngineAge:          EncodeDuration(s.EngineAge),
+			Mirror:             wire.ToUTF8(s.Mirror),
+			AskSiteLease:       wire.ToUTF8(s.AskSiteLease),
+			SiteLease:          wire.EncodeDuration(s.SiteLease),
+			EngineAge:          wire.EncodeDuration(s.EngineAge),
 			Resuming:           s.Resuming,
 			Marks:              wire.FromMarks(s.Marks),
 			Health:             wire.FromVerdict(s.Health),
@@ -59,16 +57,16 @@ func DecodePartnerPairs(list []*witnessv1.PartnerSays) []lease.PartnerMessage {
 	for i, m := range list {
 		out[i] = lease.PartnerMessage{
 			Pair:               m.GetPair(),
-			Epoch:              lease.Epoch(m.GetEpoch()),
+			Epoch:              protocol.Epoch(m.GetEpoch()),
 			Primary:            m.GetPrimary(),
-			Revision:           lease.Revision(m.GetRevision()),
+			Revision:           protocol.Revision(m.GetRevision()),
 			Longest:            m.GetLongestLease().AsDuration(),
-			Released:           lease.Epoch(m.GetReleased()),
+			Released:           protocol.Epoch(m.GetReleased()),
 			ReleasedEverything: m.GetReleasedEverything(),
 			AskLease:           m.GetAskLease(),
 			Lease:              m.GetLease().AsDuration(),
-			Refused:            LimitText(m.GetRefused()),
-			ReleaseAsked:       lease.Epoch(m.GetReleaseAsked()),
+			Refused:            wire.LimitText(m.GetRefused()),
+			ReleaseAsked:       protocol.Epoch(m.GetReleaseAsked()),
 			ShuttingDown:       m.GetShuttingDown(),
 			MirrorOptional:     m.GetMirrorOptional(),
 			WitnessUnreachable: m.GetWitnessUnreachable(),
@@ -101,14 +99,6 @@ func dropIfTooLong(s string) string {
 		return ""
 	}
 	return s
-}
-
-// EncodeDuration omits zero, because a missing duration decodes as zero.
-func EncodeDuration(d time.Duration) *durationpb.Duration {
-	if d == 0 {
-		return nil
-	}
-	return durationpb.New(d)
 }
 
 // CheckPairs validates the pairs in a partner's message.

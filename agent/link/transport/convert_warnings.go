@@ -2,6 +2,7 @@ package transport
 
 import (
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -21,12 +22,12 @@ func EncodeWarnings(list []lease.Warning) []*witnessv1.Warning {
 			continue
 		}
 		m := &witnessv1.Warning{
-			Code: LimitText(w.Code), Severity: witnessv1.Severity(w.Severity), Text: LimitText(w.Text),
-			Remedy:   LimitText(w.Remedy),
+			Code: wire.LimitText(w.Code), Severity: witnessv1.Severity(w.Severity), Text: wire.LimitText(w.Text),
+			Remedy:   wire.LimitText(w.Remedy),
 			NotReady: w.NotReady, BlocksSwitchover: w.BlocksSwitchover, BlocksRestart: w.BlocksRestart,
 		}
-		if len(w.Command) <= MaxText { // a truncated command could do harm
-			m.Command, m.CommandHost = ToUTF8(w.Command), LimitText(w.CommandHost)
+		if len(w.Command) <= wire.MaxText { // a truncated command could do harm
+			m.Command, m.CommandHost = wire.ToUTF8(w.Command), wire.LimitText(w.CommandHost)
 		}
 		if size += len(m.GetText()) + len(m.GetRemedy()) + len(m.GetCommand()); size > maxWarningBytes {
 			m.Text = "see the agent's log"
@@ -43,9 +44,10 @@ func warningsOf(list []*witnessv1.Warning) []lease.Warning {
 	var out []lease.Warning
 	for _, m := range list[:min(len(list), maxWarnings)] {
 		out = append(out, lease.Warning{
-			Code: LimitText(m.GetCode()), Severity: lease.Severity(m.GetSeverity()), Text: LimitText(m.GetText()),
-			Remedy: LimitText(m.GetRemedy()), Command: LimitText(m.GetCommand()), CommandHost: LimitText(m.GetCommandHost()),
-			NotReady: m.GetNotReady(), BlocksSwitchover: m.GetBlocksSwitchover(), BlocksRestart: m.GetBlocksRestart(),
+			Code: wire.LimitText(m.GetCode()), Severity: lease.Severity(m.GetSeverity()), Text: wire.LimitText(m.GetText()),
+			Remedy: wire.LimitText(m.GetRemedy()), Command: wire.LimitText(m.GetCommand()),
+			CommandHost: wire.LimitText(m.GetCommandHost()),
+			NotReady:    m.GetNotReady(), BlocksSwitchover: m.GetBlocksSwitchover(), BlocksRestart: m.GetBlocksRestart(),
 		})
 	}
 	return out

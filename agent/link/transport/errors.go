@@ -8,6 +8,8 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/witnessd/witnessd/internal/protocol/wire"
 )
 
 // Reasons in a [SessionState] that this package defines. All others come from the peer.
@@ -53,7 +55,7 @@ func ClassifyError(err error) (reason, detail string, refused bool) {
 		return ReasonMalformed, wrong.what, true
 	}
 	if _, ok := errors.AsType[*TLSError](err); ok {
-		return ReasonTLS, LimitText(err.Error()), true
+		return ReasonTLS, wire.LimitText(err.Error()), true
 	}
 	if errors.Is(err, io.EOF) {
 		err = errEnded
@@ -66,13 +68,13 @@ func ClassifyError(err error) (reason, detail string, refused bool) {
 		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetReason() != "" {
 			// These two codes are transient.
 			passing := s.Code() == codes.Unavailable || s.Code() == codes.Aborted
-			return LimitText(info.GetReason()), LimitText(s.Message()), !passing
+			return wire.LimitText(info.GetReason()), wire.LimitText(s.Message()), !passing
 		}
 	}
 	if s.Code() == codes.Unavailable {
-		return ReasonNotReached, LimitText(s.Message()), false
+		return ReasonNotReached, wire.LimitText(s.Message()), false
 	}
-	return ReasonNotReached, LimitText(s.Code().String() + ": " + s.Message()), false
+	return ReasonNotReached, wire.LimitText(s.Code().String() + ": " + s.Message()), false
 }
 
 // SessionState is the state of the connection to one endpoint.

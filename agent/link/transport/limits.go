@@ -3,9 +3,7 @@ package transport
 import (
 	"fmt"
 	"net"
-	"strings"
 	"time"
-	"unicode/utf8"
 )
 
 // Limits on received messages. They far exceed normal use, and keep a broken or hostile peer from exhausting
@@ -17,30 +15,12 @@ const (
 	MaxHosts   = 64      // of one pair; the witness itself allows 10
 	MaxName    = 128     // bytes of a name or an id; the witness itself allows 63
 	MaxAddress = 300     // bytes of host:port; a DNS name has at most 253
-	MaxText    = 1024    // bytes of human-readable text; longer text is truncated
 	MaxLinks   = 256     // open streams with --insecure; see also maxLinksPerPartner
 	MaxStreams = 8       // streams per connection
 
 	// MaxLength bounds a duration, so that adding it to an instant cannot overflow.
 	MaxLength = 365 * 24 * time.Hour
 )
-
-// LimitText truncates human-readable text and makes it valid UTF-8. A database's messages may be in any encoding,
-// and invalid UTF-8 would make the whole message unsendable.
-func LimitText(s string) string {
-	s = ToUTF8(s)
-	if len(s) <= MaxText {
-		return s
-	}
-	cut := MaxText
-	for !utf8.RuneStart(s[cut]) {
-		cut--
-	}
-	return s[:cut]
-}
-
-// ToUTF8 makes a string valid for protobuf.
-func ToUTF8(s string) string { return strings.ToValidUTF8(s, "�") }
 
 // CheckName rejects an empty or oversized name.
 func CheckName(what, name string) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/internal/identity"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
@@ -60,7 +61,7 @@ type instance struct {
 	lease time.Time             // end of the witness's lease, as its holder counts it; zero: it has none to lose
 	// missed is the last epoch in which the host reported that its promise to a lost primary had expired. That
 	// primary may be back when the response arrives.
-	missed lease.Epoch
+	missed protocol.Epoch
 	// servingFrom is when a primary starts to accept writes; zero while its promotion waits for a lease.
 	servingFrom time.Time
 }
@@ -253,8 +254,9 @@ func (h *host) buildReport(n int, now time.Time, partner partnerView) link.PairR
 			ServiceAddress: h.name + ":5432", Engine: "postgres", SystemID: "7"},
 		FenceLevel: "kernel",
 	}
-	r.Pair, r.Known, r.Epoch, r.Primary = i.pair, i.pair != "", s.Epoch, s.Primary
-	r.Revision, r.Longest, r.Calm = s.Revision, s.Longest, h.isIdle(i, partner)
+	r.Pair, r.FileKnown, r.Epoch, r.EpochPrimary = i.pair, i.pair != "", s.Epoch, s.Primary
+	r.Revision, r.LongestLease = s.Revision, s.Longest
+	r.Urgent = r.FileKnown && !h.isIdle(i, partner)
 	r.Engine = lease.Observation{Running: true, Run: "1", SystemID: "7", Timeline: 1, Position: 1}
 	if s.Epoch > 0 {
 		r.Engine.Position = uint64(now.UnixMilli()) // clients write
@@ -288,9 +290,9 @@ func (h *host) buildReport(n int, now time.Time, partner partnerView) link.PairR
 	r.RequestRevision = s.Revision
 	switch gone := !partner.lostAt.IsZero() && now.Sub(partner.lostAt) > s.Timing.MirrorTimeout; {
 	case s.Right == lease.RightSole && partner.follows:
-		r.Request = lease.RequestArm
+		r.Request = protocol.RequestArm
 	case s.Right == lease.RightLeased && gone:
-		r.Request, r.RequestCause = lease.RequestExpose, "its mirror is unreachable"
+		r.Request, r.RequestCause = protocol.RequestExpose, "its mirror is unreachable"
 	}
 	return r
 }

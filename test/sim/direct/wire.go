@@ -1,6 +1,6 @@
-// Package direct converts directly between the agent's and the witness's types. Model checks and simulations send
-// too many messages to encode each. It mirrors the conversions in agent/link and witnessd/rpc. Its test lists the
-// fields of a report that it does not carry.
+// Package direct converts what the agent and the witness do not share: the witness's answers, and the database's state
+// beside a report. Model checks and simulations send too many messages to encode each. It mirrors the conversions in
+// agent/link and witnessd/rpc. Its test lists the fields that it does not carry.
 package direct
 
 import (
@@ -8,6 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/lease"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -22,30 +23,16 @@ type Sender struct {
 	Member      pair.Member
 }
 
-// Report converts a host's report for the leader.
+// Report adds the sender and the database's state to a host's report. Every simulated engine can clone and upgrade,
+// and a replica has no lag unless the caller measures one.
 func Report(from Sender, r lease.Report) pair.Report {
+	r.CanReclone = true
+	r.CanUpgrade = true
+	r.Lag.Replayed = time.Millisecond
 	return pair.Report{
-		Host: pair.HostID(from.Host), Start: from.Start, Sequence: from.Sequence, TermHeard: pair.Term(from.TermHeard),
-		FileKnown: r.Known, Epoch: pair.Epoch(r.Epoch),
-		EpochPrimary: pair.HostID(r.Primary), Revision: pair.Revision(r.Revision), LongestLease: r.Longest,
-		Released: pair.Epoch(r.Released), ReleasedEverything: r.ReleasedEverything,
-		PartnerReleased: pair.Epoch(r.PartnerReleased), PartnerReleasedEverything: r.PartnerReleasedEverything,
-		AskLease: r.AskLease, Request: pair.Request(r.Request), RequestRevision: pair.Revision(r.RequestRevision),
-		RequestCause: r.RequestCause, Promise: r.Promise, HearsPartner: r.HearsPartner, Serving: r.Serving,
-		Unmanaged: r.Unmanaged, Complaint: r.Complaint,
-		ShuttingDown: r.ShuttingDown, AskSwitchover: r.AskSwitchover,
-		MirrorOptional: r.MirrorOptional, Urgent: r.Known && !r.Calm,
-		Incarnation: from.Incarnation, Established: r.Established, Duplicate: r.Duplicate,
-		PartnerIncarnation: r.PartnerIncarnation, Override: r.Override,
-		PartnerUnknown: r.PartnerUnknown, Challenge: pair.Instant(r.Challenge), HungFor: r.HungFor,
-		Sole: r.Sole, CommitsWait: r.CommitsWait, EpochMirror: pair.HostID(r.Mirror),
-		EpochHosts: convertRoster(r.Hosts), Followed: pair.Epoch(r.Followed), PrimaryPosition: r.PrimaryPosition,
-		SiteRequest: pair.SiteRequest(r.SiteRequest), SiteStandby: pair.HostID(r.SiteStandby), SitePromise: r.SitePromise,
-		Health: r.Health, Task: r.Task, CanReclone: true, CanUpgrade: true,
-		Marks: r.Marks, LacksMark: r.LacksMark, KeepsCommits: r.KeepsCommits, OnlyMarksChecked: r.OnlyMarksChecked,
-		Engine: convertEngine(&r.Engine),
-		Lag:    pair.ReplicaLag{Replayed: time.Millisecond}, // measured outside package hold
-		Member: from.Member,
+		Report: r.Report, Engine: convertEngine(&r.Engine), Member: from.Member,
+		Host: pair.HostID(from.Host), Start: from.Start, Incarnation: from.Incarnation,
+		Sequence: from.Sequence, TermHeard: pair.Term(from.TermHeard),
 	}
 }
 
@@ -78,16 +65,16 @@ func convertEngine(o *lease.Observation) pair.Engine {
 
 // Answer converts the witness's response for an agent, which adds the request time itself. released is the
 // highest epoch that the leader knows to be released.
-func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pair.Epoch) lease.WitnessResponse {
+func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released protocol.Epoch) lease.WitnessResponse {
 	peer, _ := r.Member(r.PeerOf(pair.HostID(to)))
 	msg := lease.WitnessResponse{
-		Term: uint64(term), Forming: r.Stage == pair.StageForming, Revision: lease.Revision(r.Revision),
-		Epoch: lease.Epoch(r.Epoch), Primary: string(r.Primary), Mirror: string(r.Mirror),
+		Term: uint64(term), Forming: r.Stage == pair.StageForming, Revision: protocol.Revision(r.Revision),
+		Epoch: protocol.Epoch(r.Epoch), Primary: string(r.Primary), Mirror: string(r.Mirror),
 		Right: lease.RightSole, Automatic: r.Mode == pair.ModeAutomatic, Longest: r.LongestLease, Name: r.Name,
 		Timing: lease.Timing{Heartbeat: r.Policy.Heartbeat, Lease: r.Policy.Lease, Guard: r.Policy.Guard,
 			MirrorTimeout: r.Policy.MirrorTimeout},
 		Peer:  convertMember(peer),
-		Lease: a.Lease, Refused: string(a.Refused), Released: lease.Epoch(released),
+		Lease: a.Lease, Refused: string(a.Refused), Released: protocol.Epoch(released),
 		PartnerIncarnation: a.PartnerIncarnation, Challenge: uint64(a.Challenge),
 		Hosts: buildRoster(&r), Strict: r.Policy.Strict, Task: a.Task, Marks: a.Marks,
 		LeaveSick: r.Policy.Health.LeaveSick, MirrorLagTimeout: r.Policy.Health.MirrorLagTimeout,
@@ -100,7 +87,7 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pa
 	if p := r.Procedure; p != nil {
 		// It fails, with no order, for the kinds that a node does not send.
 		msg.Ask, _ = link.ProcedureOrder(witnessv1.ProcedureKind(p.Kind), witnessv1.ProcedureStep(p.Step))
-		msg.AskEpoch = lease.Epoch(p.Epoch)
+		msg.AskEpoch = protocol.Epoch(p.Epoch)
 	}
 	return msg
 }
@@ -126,13 +113,4 @@ func buildRoster(r *pair.Record) *lease.Roster {
 		roster = append(roster, lease.Host{Peer: convertMember(m), Spare: c.Spare || !replica, Delay: c.Delay})
 	}
 	return &roster
-}
-
-func convertRoster(roster *lease.Roster) *pair.Replicas {
-	var list []pair.Replica
-	for _, h := range roster.All() {
-		member := pair.Member{Host: pair.HostID(h.Host), Instance: h.Instance}
-		list = append(list, pair.Replica{Member: member, Spare: h.Spare, Delay: h.Delay})
-	}
-	return pair.NewReplicas(list)
 }

@@ -7,29 +7,18 @@ import (
 	"github.com/witnessd/witnessd/agent/lease"
 )
 
-// notCarried lists the fields of a report that package hold does not produce, and what stands in for each.
+// notCarried lists the fields of the leader's report that Report leaves at zero, and what stands in for each.
 var notCarried = map[string]string{
 	"Interval":                "test/sim/protocol sets it from its schedule",
 	"Address":                 "test/sim/protocol sets it",
 	"Shared":                  "test/sim/protocol sets the revision; no setting is refused",
 	"Drill":                   "test/sim/protocol sets it",
 	"Drained":                 "the leader sets it",
-	"StopsIfFrozen":           "test/sim/protocol and the model set it",
-	"Examination":             "test/sim/protocol sets it",
-	"Lag.Missing":             "test/sim/protocol measures it",
-	"Lag.Contact":             "test/sim/protocol measures it",
-	"OtherRight":              "no instance changes its pair in a simulation; unit tests of pair cover rule R16",
-	"FenceLevel":              "no decision depends on it",
-	"FenceNote":               "no decision depends on it",
-	"Watchdog":                "no decision depends on it",
-	"Starting":                "the agent sets it; only the condition, predictions and outage records read it",
-	"Checkpoint":              "the agent sets it, and it only extends a timeout; unit tests of pair cover that",
 	"Engine.OnlyTimedOut":     "it only lifts the refusal of a switchover; unit tests of pair cover that",
 	"Engine.Risk":             "only the condition depends on it",
 	"Engine.RejoinBlocked":    "it only refuses drills and reclones; unit tests of pair cover that",
 	"Engine.ReconnectBlocked": "it only refuses a restart in place; a unit test of pair covers that",
-	"LocalData":               "no simulated database has any; unit tests of pair cover the refusals",
-	"Engine.TablesLeft":       "likewise",
+	"Engine.TablesLeft":       "no simulated database has any; unit tests of pair cover the refusals",
 	"Engine.SlotsLeft":        "likewise",
 	"Engine.SlotsMissing":     "likewise",
 
@@ -50,7 +39,7 @@ func TestReportCarriesEveryField(t *testing.T) {
 	}
 	full.Engine.Role, full.Engine.Commits = lease.RolePrimary, lease.CommitsHeld
 	detached := full
-	detached.Calm, detached.Engine.MirrorAttached = false, false
+	detached.Engine.MirrorAttached = false
 
 	carried := map[string]bool{}
 	for _, r := range []lease.Report{full, detached, {}} {

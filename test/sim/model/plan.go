@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -92,7 +93,9 @@ var ignoredFields = map[string]bool{
 	"Record.Name": true, "Record.Pause": true, "Record.Last": true, "Record.Changed": true, "Record.EpochChanged": true,
 	"Policy.Profile": true, "Procedure.By": true, "Procedure.Reason": true, "Procedure.Started": true,
 	"Procedure.Limits":    true, // affects only other pairs, and the model has one
-	"Report.RequestCause": true, "Report.Sequence": true, "Report.FenceLevel": true,
+	"Report.RequestCause": true, "Report.Sequence": true, "HostState.FenceLevel": true,
+	"Report.Pair": true, "Report.ServesFor": true, "HostState.Delays": true, "HostState.GateAddress": true,
+	"HostState.GateSessions": true, "HostState.SessionsCut": true,
 	"epochState.requestWhy": true, "State.opID": true, "File.Name": true, responseType + ".Name": true,
 	observationType + ".Shown": true, "Report.Shown": true,
 	"Engine.ServeIn": true, "Engine.NotPromotable": true,
@@ -112,7 +115,7 @@ var ignoredFields = map[string]bool{
 	"Engine.RejoinBlocked": true, "Engine.Durability": true, lastReportType + ".durability": true,
 	"Engine.ReconnectBlocked": true,
 	// No lag is measured, no rejoin examined and no server restarted on request here.
-	"Engine.Lacks": true, "Engine.LacksMore": true, "Report.Examination": true, "Engine.Run": true,
+	"Engine.Lacks": true, "Engine.LacksMore": true, "HostState.Examination": true, "Engine.Run": true,
 	"Record.Shared": true, "Record.Former": true, "Report.Shared": true, // shared configuration
 	partnerMessageType + ".Addresses": true, "Procedure.Campaign": true,
 	"Pending.next": true, // any request can arrive in any state, so also after a preemption
@@ -177,9 +180,9 @@ func measureOf(t reflect.Type, name string) measure {
 	switch t {
 	case reflect.TypeFor[lease.Instant](), reflect.TypeFor[pair.Instant]():
 		return instant
-	case reflect.TypeFor[lease.Revision](), reflect.TypeFor[pair.Revision]():
+	case reflect.TypeFor[protocol.Revision]():
 		return revision
-	case reflect.TypeFor[lease.Epoch](), reflect.TypeFor[pair.Epoch]():
+	case reflect.TypeFor[protocol.Epoch]():
 		return epoch
 	case reflect.TypeFor[pair.Term]():
 		return term

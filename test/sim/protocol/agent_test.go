@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
-	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // agent is the process on a host, for all pairs there. Its clock is the world's with an offset and a rate of its
@@ -307,7 +307,7 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 							continue // a frozen agent answers late, and the release has ended the lease in advance
 						}
 						if h.replies.Lease > 0 {
-							h.promise.add(pair.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))
+							h.promise.add(protocol.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))
 							h.promisedTo, h.promisedAt = a.name, a.e.now
 						}
 					}

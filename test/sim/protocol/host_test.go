@@ -41,18 +41,18 @@ type host struct {
 	promise    grant // the longest lease that it has granted as a mirror
 	promisedTo string
 	promisedAt time.Duration
-	assumedEnd time.Duration // of the promise that its agent's start has to assume (rule R7)
-	released   lease.Epoch   // from which it last stepped down, even if its disk has gone back since
+	assumedEnd time.Duration  // of the promise that its agent's start has to assume (rule R7)
+	released   protocol.Epoch // from which it last stepped down, even if its disk has gone back since
 	releasedAt time.Duration
 	// epochAtDecision is the epoch in its last report when the leader made its latest proposal.
-	epochAtDecision pair.Epoch
+	epochAtDecision protocol.Epoch
 
 	part      part
 	meter     lagMeter
 	verdict   hosthealth.Verdict // the last that the agent was given
 	mirrorLag lease.LagTracker
-	settings  pair.Revision // of the shared settings that it has applied
-	idleUntil lease.Instant // see checkNext
+	settings  protocol.Revision // of the shared settings that it has applied
+	idleUntil lease.Instant     // see checkNext
 	// Send times of the last requests that the witness and the partner have answered since the agent started.
 	witnessAnswered, partnerAnswered time.Duration
 
@@ -62,7 +62,7 @@ type host struct {
 
 	op       lease.Do
 	opNumber int
-	opEpoch  lease.Epoch       // in which the last operation began
+	opEpoch  protocol.Epoch    // in which the last operation began
 	fail     map[lease.Op]int  // how many of the next operations of a kind fail
 	hang     map[lease.Op]bool // operations of these kinds hang
 	slow     float64           // how many times longer than usual operations take
@@ -238,9 +238,9 @@ func (h *host) saveFile(f lease.File) {
 		h.released, h.releasedAt = f.Released, h.w.now
 	}
 	if f.Released > 0 {
-		h.w.recordRelease(pair.Epoch(f.Released), f.ReleasedEverything)
+		h.w.recordRelease(protocol.Epoch(f.Released), f.ReleasedEverything)
 		for _, p := range h.w.parts {
-			if p.promisedTo == h.name && p.promise.epoch <= pair.Epoch(f.Released) {
+			if p.promisedTo == h.name && p.promise.epoch <= protocol.Epoch(f.Released) {
 				p.promise.until = 0 // only the promises so far: a reverted host can get another
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -127,7 +128,7 @@ func TestLongInterval(t *testing.T) {
 			w.run(100 * time.Millisecond)
 			w.heal("a", "w")
 			w.run(1200 * time.Millisecond)
-			if got := pair.Revision(w.hosts["a"].file.Revision); got != w.record.Revision {
+			if got := protocol.Revision(w.hosts["a"].file.Revision); got != w.record.Revision {
 				t.Errorf("the primary has revision %v of %v", got, w.record.Revision)
 			}
 		}},

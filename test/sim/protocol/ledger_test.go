@@ -6,21 +6,22 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // ledger records what the guarantees are checked against: acknowledged writes, releases and leases.
 type ledger struct {
 	wrote         int
-	acked         []ack               // in the order in which they were acknowledged
-	ids           []int               // the same, in order of the writes
-	forgiven      map[int]bool        // writes whose loss an operator has accepted
-	aloneAt       time.Duration       // when an engine last stopped holding commits by itself
-	withinBound   int                 // the forgiven writes that are within the engine's stated bound
-	asIs          bool                // the record's past is unknown to the simulation, so G2 is not checked
-	released      map[pair.Epoch]bool // by its primary; true: with everything on the mirror
-	lease         grant               // the longest that the witness has granted for the newest epoch
-	strictInForce bool                // see trackStrict
+	acked         []ack                   // in the order in which they were acknowledged
+	ids           []int                   // the same, in order of the writes
+	forgiven      map[int]bool            // writes whose loss an operator has accepted
+	aloneAt       time.Duration           // when an engine last stopped holding commits by itself
+	withinBound   int                     // the forgiven writes that are within the engine's stated bound
+	asIs          bool                    // the record's past is unknown to the simulation, so G2 is not checked
+	released      map[protocol.Epoch]bool // by its primary; true: with everything on the mirror
+	lease         grant                   // the longest that the witness has granted for the newest epoch
+	strictInForce bool                    // see trackStrict
 	branches      []branch
 	branchOf      []uint64 // for each write
 	reverted      bool     // a host's disks went back, so it may open before a mark reaches it
@@ -32,12 +33,12 @@ type ledger struct {
 
 // grant is a lease with its expiry on the simulation's clock.
 type grant struct {
-	epoch pair.Epoch
+	epoch protocol.Epoch
 	until time.Duration
 }
 
 // add keeps the longest grant of the newest epoch.
-func (g *grant) add(epoch pair.Epoch, until time.Duration) {
+func (g *grant) add(epoch protocol.Epoch, until time.Duration) {
 	if epoch > g.epoch {
 		*g = grant{epoch: epoch}
 	}
@@ -66,9 +67,9 @@ func (w *world) ack(id int, host string) {
 }
 
 // recordRelease records a release.
-func (l *ledger) recordRelease(e pair.Epoch, everything bool) {
+func (l *ledger) recordRelease(e protocol.Epoch, everything bool) {
 	if l.released == nil {
-		l.released = map[pair.Epoch]bool{}
+		l.released = map[protocol.Epoch]bool{}
 	}
 	l.released[e] = l.released[e] || everything
 }
@@ -161,10 +162,10 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 			// A host may have broken glass since the report on which the leader decided. The next one records that.
 			f := w.hosts[string(m.Host)].file
 			seen := w.hosts[string(m.Host)].epochAtDecision
-			unreported := f.Override && (w.cuts[string(m.Host)+">w"] || seen > 0 && seen < pair.Epoch(f.Epoch))
+			unreported := f.Override && (w.cuts[string(m.Host)+">w"] || seen > 0 && seen < protocol.Epoch(f.Epoch))
 			// A restored witness may record a break glass a second time, with the same result.
-			repeated := b.Override && pair.Epoch(f.Epoch) == after.Epoch && f.Primary == string(after.Primary)
-			if pair.Epoch(f.Epoch) >= after.Epoch && !unreported && !repeated {
+			repeated := b.Override && protocol.Epoch(f.Epoch) == after.Epoch && f.Primary == string(after.Primary)
+			if protocol.Epoch(f.Epoch) >= after.Epoch && !unreported && !repeated {
 				w.violate("epoch %d was adopted, and %s remembers epoch %d", after.Epoch, m.Host, f.Epoch)
 			}
 		}
@@ -212,7 +213,7 @@ func (w *world) checkPromiseKept(h *host) {
 	if h.file.Override && h.reverts > 0 && w.now >= h.promisedAt+h.file.Longest {
 		return // a reverted host cannot know of a longer lease, and the operator has confirmed that its holder is off
 	}
-	if g := h.promise; g.epoch < pair.Epoch(h.file.Epoch) && !w.grantExpired(g) {
+	if g := h.promise; g.epoch < protocol.Epoch(h.file.Epoch) && !w.grantExpired(g) {
 		w.violate("%s opens epoch %d while its promise of epoch %d runs until %v", h.name, h.file.Epoch, g.epoch, g.until)
 	}
 }
@@ -220,7 +221,7 @@ func (w *world) checkPromiseKept(h *host) {
 // checkRenew checks that the holder's deadline, plus the fence's own time, precedes the end of the lease on the
 // granter's clock (rule R1).
 func (w *world) checkRenew(h *host, r lease.Renew) {
-	epoch := pair.Epoch(r.Epoch)
+	epoch := protocol.Epoch(r.Epoch)
 	if r.Endless || epoch < w.lease.epoch || w.sites && h.mayEndWithSiteLease() {
 		return
 	}

@@ -116,7 +116,7 @@ func TestMutantsOfForming(t *testing.T) {
 	w.run(time.Second)
 	b := w.hosts["b"]
 	for range 10 {
-		r := b.convertReport(lease.Report{Pair: "p1", Known: true, Engine: b.db.observeState()})
+		r := b.convertReport(lease.Report{Pair: "p1", FileKnown: true, Urgent: true, Engine: b.db.observeState()})
 		r.OtherRight = true
 		w.deliverLateReport(r)
 		w.run(500 * time.Millisecond)

@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // wantNoPromise checks, when the right has moved, that the new primary had no promise left at that moment.
-func (w *world) wantNoPromise(t *testing.T, mirror string, epoch pair.Epoch, limit time.Duration) {
+func (w *world) wantNoPromise(t *testing.T, mirror string, epoch protocol.Epoch, limit time.Duration) {
 	t.Helper()
 	for end := w.now + limit; w.now < end && w.record.Epoch == epoch; {
 		w.run(time.Millisecond)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -53,7 +54,7 @@ func TestMutantsOfRights(t *testing.T) {
 			w.loseMirror(t)
 			a := w.hosts["a"]
 			w.hosts["b"].boot()
-			if !w.runUntil(20*time.Second, func() bool { return a.state.Report(a.now()).Request == lease.RequestArm }) {
+			if !w.runUntil(20*time.Second, func() bool { return a.state.Report(a.now()).Request == protocol.RequestArm }) {
 				t.Fatal("a does not ask to arm")
 			}
 			w.commits = func() time.Duration { return 2 * time.Second }
@@ -111,7 +112,7 @@ func TestMutantsOfRights(t *testing.T) {
 			w.loseMirror(t)
 			a := w.hosts["a"]
 			w.hosts["b"].boot()
-			if !w.runUntil(20*time.Second, func() bool { return a.report().Request == lease.RequestArm }) {
+			if !w.runUntil(20*time.Second, func() bool { return a.report().Request == protocol.RequestArm }) {
 				t.Fatal("a does not ask to arm")
 			}
 			late := a.convertReport(a.report())

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -96,7 +97,7 @@ func (w *world) servedBy(t *testing.T, host string, from, limit time.Duration) {
 }
 
 // wantSteady checks that clients could write all the time since from, and that the epoch is the same.
-func (w *world) wantSteady(t *testing.T, from time.Duration, epoch pair.Epoch) {
+func (w *world) wantSteady(t *testing.T, from time.Duration, epoch protocol.Epoch) {
 	t.Helper()
 	if gap := w.longestGap(from); gap > 50*time.Millisecond || w.record.Epoch != epoch {
 		t.Errorf("longest time without a write %v, epoch %d, want 50ms and %d", gap, w.record.Epoch, epoch)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -216,7 +217,9 @@ func (w *world) membersLackData() bool {
 	return w.primary().lacksData() && w.hosts[string(w.record.Mirror)].lacksData()
 }
 
-func (h *host) knowsLaterEpoch() bool { return h.known && pair.Epoch(h.file.Epoch) > h.w.record.Epoch }
+func (h *host) knowsLaterEpoch() bool {
+	return h.known && protocol.Epoch(h.file.Epoch) > h.w.record.Epoch
+}
 
 func (w *world) isOnListedHost(id int) bool {
 	hasWrite := func(m pair.Member) bool { return w.hosts[string(m.Host)].db.hasWrite(id) }

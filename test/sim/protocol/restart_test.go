@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -82,7 +83,7 @@ func TestRestart(t *testing.T) {
 		{"arm in flight when the agent dies: its next start does not believe sole", func(t *testing.T, w *world) {
 			w.hosts["b"].crash()
 			w.run(5 * time.Second)
-			w.runUntil(20*time.Second, func() bool { return w.hosts["a"].state.Report(w.hosts["a"].now()).Request == lease.RequestArm })
+			w.runUntil(20*time.Second, func() bool { return w.hosts["a"].state.Report(w.hosts["a"].now()).Request == protocol.RequestArm })
 			// The arm is on its way; the answer to it never comes, and the host falls silent.
 			w.oneWay("w", "a")
 			w.run(20 * time.Millisecond)

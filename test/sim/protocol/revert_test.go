@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -296,7 +297,7 @@ func TestRevertedPrimary(t *testing.T) {
 
 // TestRevertedMirror checks rule R27 for the mirror of an armed pair that boots first, from older disks.
 func TestRevertedMirror(t *testing.T) {
-	revert := func(t *testing.T, w *world, wantEpoch pair.Epoch) {
+	revert := func(t *testing.T, w *world, wantEpoch protocol.Epoch) {
 		t.Helper()
 		w.snapshotAfterBatch("b")()
 		w.hosts["a"].powerOff()

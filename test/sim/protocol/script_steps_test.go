@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -119,7 +120,7 @@ func waitSteps() []step {
 		until("HOST serves", "clients' writes are acknowledged on this host",
 			func(s *script, a args) bool { return s.serves(a["HOST"]) }),
 		until("epoch N", "the record has this epoch",
-			func(s *script, a args) bool { return s.w.record.Epoch >= pair.Epoch(a.number()) }),
+			func(s *script, a args) bool { return s.w.record.Epoch >= protocol.Epoch(a.number()) }),
 		until("commits are to be held", "the database of the primary begins to hold commits for its mirror",
 			func(s *script, _ args) bool { return s.w.primary().op.Op == lease.OpHold }),
 		until("done", "no procedure is under way",

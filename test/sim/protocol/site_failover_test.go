@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -413,7 +414,7 @@ func TestSiteArming(t *testing.T) {
 		{"the request is lost, and the agent restarts: it asks again", func(t *testing.T, w *world) {
 			a := w.hosts["a"]
 			link := a.linkAddress
-			a.editReport = func(r *pair.Report) { r.SiteRequest = pair.SiteRequestNone }
+			a.editReport = func(r *pair.Report) { r.SiteRequest = protocol.SiteRequestNone }
 			w.mustSubmit(t, w.protectionRequest(pair.Protection{SiteLimit: siteLimit}))
 			w.waitFor(t, siteLimit, "a asks to arm", func() bool { return a.file.Site.Standby != "" })
 			w.cut("a", "w")

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/lease"
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -76,7 +76,7 @@ func TestSpare(t *testing.T) {
 			w.commits = nil
 			w.heal("a", "b")
 			w.waitFor(t, 1400*time.Millisecond, "a asks to arm", func() bool {
-				return w.hosts["a"].report().Request == lease.RequestArm
+				return w.hosts["a"].report().Request == protocol.RequestArm
 			})
 			w.wantRecovery(t)
 			w.wantRoles(t, "a", "c")

@@ -38,7 +38,7 @@ func armingMutants() []mutant {
 		return true
 	}
 `, `	if !s.trustedSole() {
-		return s.epoch.request != RequestExpose
+		return s.epoch.request != protocol.RequestExpose
 	}
 `),
 			[]command{sim()}},

@@ -48,6 +48,7 @@ func incarnationMutants() []mutant {
 		{"override-not-relayed", "R18", "The overriding host notifies the witness itself.",
 			oneEdit(partnerFile, "mirror, msg.Override, now", "mirror, false, now"), breakGlass},
 		{"override-in-the-next-epoch", "R18", "The host knows the highest epoch.",
-			oneEdit("agent/lease/override.go", "step := Epoch(overrideEpochs)", "step := Epoch(1)"), breakGlass},
+			oneEdit("agent/lease/override.go", "step := protocol.Epoch(overrideEpochs)", "step := protocol.Epoch(1)"),
+			breakGlass},
 	}
 }

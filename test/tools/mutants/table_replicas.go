@@ -30,7 +30,7 @@ func replicaMutants() []mutant {
 			oneEdit(exchangeFile, "p.Current().Sole && w.knowsRecord(r, r.Primary)", "true"),
 			[]command{scenario("TestExchange")}},
 		{"restore-trusts-listed-hosts", "R25", "The backup lists every host.",
-			oneEdit(unlistedFile, "s.Report.Epoch >= r.Epoch && !r.hasHost(c.Host)", "false"),
+			oneEdit(unlistedFile, "s.Report.Epoch >= r.Epoch && !r.hasHost(HostID(c.Host))", "false"),
 			[]command{scenario("TestRestoredWithReplicas")}},
 		{"strict-released-for-a-spare", "R26", "A sole primary has released commits.",
 			oneEdit(operateFile, "s.trustedSole() && !s.strict", "s.trustedSole()"),

@@ -34,7 +34,7 @@ func restoreMutants() []mutant {
 `),
 			[]command{scenario("TestRestoredWitness")}},
 		{"generation-not-raised", "R15", "Revisions can continue from the backup's last one.",
-			oneEdit(applyFile, `	r.Revision = NewRevision(b.Generation)
+			oneEdit(applyFile, `	r.Revision = protocol.NewRevision(b.Generation)
 `, ""),
 			[]command{scenario("TestRestoredWitness")}},
 		{"agent-ahead-ignored", "R15", "The record is authoritative, whatever an agent has stored.",

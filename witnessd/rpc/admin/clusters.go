@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/cluster"
 	"github.com/witnessd/witnessd/witnessd/leader"
@@ -179,7 +180,7 @@ func (s *Service) ForceCluster(
 ) (*witnessv1.ForceClusterResponse, error) {
 	m, err := s.changeCluster(ctx, leader.ClusterRequest{
 		Cluster: req.GetCluster(), By: req.GetBy(), Reason: req.GetReason(),
-		Request: cluster.Force{HostOff: pair.HostID(req.GetHostOff()), Epoch: pair.Epoch(req.GetExpectedEpoch())},
+		Request: cluster.Force{HostOff: pair.HostID(req.GetHostOff()), Epoch: protocol.Epoch(req.GetExpectedEpoch())},
 	})
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -44,14 +45,14 @@ type changeRequest interface {
 func (s *Service) submitChange(
 	ctx context.Context, req changeRequest, read pair.Record, wish pair.AdminRequest,
 ) (_ *witnessv1.Pair, procedure string, _ error) {
-	a := leader.AdminRequest{Pair: req.GetPair(), Revision: pair.Revision(req.GetExpectedRevision()), Wish: wish,
+	a := leader.AdminRequest{Pair: req.GetPair(), Revision: protocol.Revision(req.GetExpectedRevision()), Wish: wish,
 		Limits: backend.CallerOf(ctx).Identity.Labels}
 	if read.ID != "" {
 		a.Pair = string(read.ID)
 		a.Revision = read.Revision
 	}
 	if m, ok := req.(interface{ GetExpectedEpoch() uint64 }); ok {
-		a.Epoch = pair.Epoch(m.GetExpectedEpoch())
+		a.Epoch = protocol.Epoch(m.GetExpectedEpoch())
 	}
 	reason := ""
 	if m, ok := req.(interface{ GetReason() string }); ok {
@@ -315,7 +316,7 @@ func (s *Service) updateRecord(
 	ctx context.Context, req changeRequest, decide func(pair.Record) (pair.Body, *pair.Refusal),
 ) (*witnessv1.Pair, error) {
 	name := req.GetPair()
-	expected := pair.Revision(req.GetExpectedRevision())
+	expected := protocol.Revision(req.GetExpectedRevision())
 	for range maxUpdateAttempts {
 		live, err := s.readPair(ctx, name)
 		if err != nil {

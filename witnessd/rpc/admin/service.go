@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/internal/console/samples"
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/peercheck"
 	"github.com/witnessd/witnessd/witnessd/rpc/backend"
 	"github.com/witnessd/witnessd/witnessd/rpc/convert"
@@ -29,7 +29,7 @@ type Auditor interface {
 	// RecordIntent writes an audit record before a membership or leadership change starts.
 	RecordIntent(ctx context.Context) error
 	// SetBasedOn notes the revision on which the call was evaluated.
-	SetBasedOn(ctx context.Context, revision pair.Revision)
+	SetBasedOn(ctx context.Context, revision protocol.Revision)
 }
 
 // AgentStats describes the agents that are connected to this node.

@@ -67,7 +67,7 @@ func (s *Service) ExplainConfigure(
 func (s *Service) previewShare(
 	live leader.PairSnapshot, req *witnessv1.ExplainConfigureRequest,
 ) (pair.Share, *pair.Refusal) {
-	if expected := pair.Revision(req.GetExpectedRevision()); expected != 0 && expected != live.Record.Revision {
+	if expected := protocol.Revision(req.GetExpectedRevision()); expected != 0 && expected != live.Record.Revision {
 		return pair.Share{}, pair.StaleRevision(live.Record, expected)
 	}
 	body, bad := buildShare(live.Record, req)

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -52,7 +53,7 @@ func (s *Service) WatchPairs(
 ) error {
 	ctx := stream.Context()
 	reset := true
-	shown := make(map[pair.ID]pair.Revision)
+	shown := make(map[pair.ID]protocol.Revision)
 	name := req.GetPair()
 	var nextChanges, nextFull time.Duration // by the node's uptime
 	return s.pollLedger(ctx, func(refreshed bool) (bool, error) {
@@ -126,7 +127,7 @@ func (s *Service) sendKeepalive(stream grpc.ServerStreamingServer[witnessv1.Watc
 }
 
 // removedPairs returns the previously sent pairs that are missing from all.
-func removedPairs(shown map[pair.ID]pair.Revision, all []leader.PairSnapshot) []string {
+func removedPairs(shown map[pair.ID]protocol.Revision, all []leader.PairSnapshot) []string {
 	there := make(map[pair.ID]bool, len(all))
 	for _, l := range all {
 		there[l.Record.ID] = true

@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 
+	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/leader"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -31,7 +32,7 @@ func (b *Backend) CurrentTerm() (Term, error) {
 // gain methods.
 type ClusterTerm interface {
 	ReadClusters(ctx context.Context, nameOrID string) ([]leader.ClusterSnapshot, error)
-	ChangeCluster(ctx context.Context, q leader.ClusterRequest) (leader.ClusterSnapshot, pair.Revision, error)
+	ChangeCluster(ctx context.Context, q leader.ClusterRequest) (leader.ClusterSnapshot, protocol.Revision, error)
 }
 
 var _ ClusterTerm = (*leader.Term)(nil)

@@ -188,67 +188,8 @@ func toPairReport(m *witnessv1.PairReport) pair.Report {
 	engine.Risk = cmp.Or(engine.SlotsMissing, firstWarning(m.GetEngine(), onlySlowsCommits),
 		firstWarning(m.GetRisks(), isCritical))
 	return pair.Report{
-		Member:                    toMember(m.GetMember()),
-		FileKnown:                 m.GetFileKnown(),
-		Epoch:                     pair.Epoch(m.GetEpoch()),
-		EpochPrimary:              pair.HostID(m.GetEpochPrimary()),
-		Revision:                  pair.Revision(m.GetRevision()),
-		LongestLease:              m.GetLongestLease().AsDuration(),
-		Released:                  pair.Epoch(m.GetReleased()),
-		ReleasedEverything:        m.GetReleasedEverything(),
-		PartnerReleased:           pair.Epoch(m.GetPartnerReleased()),
-		PartnerReleasedEverything: m.GetPartnerReleasedEverything(),
-		AskLease:                  m.GetAskLease(),
-		Request:                   pair.Request(m.GetRequest()),
-		RequestRevision:           pair.Revision(m.GetRequestRevision()),
-		RequestCause:              m.GetRequestCause(),
-		Promise:                   m.GetPromise().AsDuration(),
-		HearsPartner:              m.GetHearsPartner(),
-		Serving:                   m.GetServing(),
-		Starting:                  m.GetStarting(),
-		Unmanaged:                 m.GetUnmanaged(),
-		OtherRight:                m.GetOtherRight(),
-		ShuttingDown:              m.GetShuttingDown(),
-		AskSwitchover:             m.GetAskSwitchover(),
-		MirrorOptional:            m.GetMirrorOptional(),
-		FenceLevel:                m.GetFenceLevel(),
-		Complaint:                 m.GetComplaint(),
-		FenceNote:                 m.GetFenceNote(),
-		Watchdog:                  m.GetWatchdog(),
-		Engine:                    engine,
-		Shared:                    toSharedState(m.GetShared()),
-		Drill:                     toDrilled(m.GetDrill()),
-		Health:                    wire.ToVerdict(m.GetHealth()),
-		Established:               m.GetEstablished(),
-		Duplicate:                 m.GetDuplicate(),
-		PartnerIncarnation:        m.GetPartnerIncarnation(),
-		Override:                  m.GetOverride(),
-		PartnerUnknown:            m.GetPartnerUnknown(),
-		HungFor:                   max(0, m.GetHungFor().AsDuration()),
-		Challenge:                 pair.Instant(m.GetChallenge()),
-		Urgent:                    m.GetUrgent(),
-		Sole:                      m.GetSole(),
-		CommitsWait:               m.GetCommitsWait(),
-		EpochMirror:               pair.HostID(m.GetEpochMirror()),
-		EpochHosts:                toEpochHosts(m.GetEpochHosts()),
-		Followed:                  pair.Epoch(m.GetFollowed()),
-		PrimaryPosition:           m.GetPrimaryPosition(),
-		Lag:                       toReplicaLag(m.GetLag()),
-		StopsIfFrozen:             m.GetStopsIfFrozen(),
-		SiteRequest:               pair.SiteRequest(m.GetSiteRequest()),
-		SiteStandby:               pair.HostID(m.GetSiteStandby()),
-		SitePromise:               m.GetSitePromise().AsDuration(),
-		Task:                      toTaskResult(m.GetTask()),
-		CanReclone:                m.GetCanReclone(),
-		CanUpgrade:                m.GetCanUpgrade(),
-		Marks:                     wire.ToMarks(m.GetMarks()),
-		Examination:               wire.ToExamination(m.GetExamination()),
-		LacksMark:                 m.GetLacksMark(),
-		KeepsCommits:              m.GetKeepsCommits(),
-		OnlyMarksChecked:          m.GetOnlyMarksChecked(),
-		Checkpoint:                toCheckpoint(m.GetCheckpoint()),
-		LocalData:                 toLocalData(m.GetLocalData()),
-		Shown:                     m,
+		Report: wire.DecodeReport(m), Member: toMember(m.GetMember()), Engine: engine,
+		Shared: toSharedState(m.GetShared()), Drill: toDrilled(m.GetDrill()), Shown: m,
 	}
 }
 
@@ -278,18 +219,6 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 	}
 }
 
-func toCheckpoint(m *witnessv1.CheckpointProgress) protocol.TaskCheckpoint {
-	return protocol.TaskCheckpoint{Advances: m.GetAdvances(), Detail: m.GetDetail()}
-}
-
-func toTaskResult(m *witnessv1.TaskResult) protocol.TaskResult {
-	o := m.GetOrder()
-	return protocol.TaskResult{
-		Order: protocol.TaskOrder{Kind: protocol.TaskKind(o.GetKind()), Procedure: o.GetProcedure(), Version: o.GetVersion()},
-		Err:   m.GetError(),
-	}
-}
-
 func toProgram(m *witnessv1.ProgramState) campaign.Program {
 	return campaign.Program{
 		Campaign: m.GetOrder().GetCampaign(), Ended: m.GetEnded(), OK: m.GetOk(),
@@ -304,7 +233,7 @@ func toHooks(reported []*witnessv1.HookResult) []pair.Hook {
 	for _, m := range reported[:min(len(reported), limits.MaxHooks)] {
 		hooks = append(hooks, pair.Hook{
 			Sequence: m.GetSequence(), Event: limits.Truncate(limits.OneLine(m.GetEvent()), limits.NameBytes),
-			Epoch:   pair.Epoch(m.GetEpoch()),
+			Epoch:   protocol.Epoch(m.GetEpoch()),
 			Command: limits.Truncate(limits.OneLine(m.GetCommand()), limits.CommandBytes), OK: m.GetOk(),
 			Detail: limits.Truncate(limits.OneLine(m.GetDetail()), limits.OutputBytes), Took: m.GetTook().AsDuration(),
 		})

@@ -350,12 +350,12 @@ func TestEnumsHaveTheSameNumbers(t *testing.T) {
 	check(witnessv1.Stage_name, "STAGE_", func(i int) string { return pair.Stage(i).String() })
 	check(witnessv1.ProcedureKind_name, "PROCEDURE_KIND_", func(i int) string { return pair.ProcedureKind(i).String() })
 	check(witnessv1.ProcedureStep_name, "PROCEDURE_STEP_", func(i int) string { return pair.ProcedureStep(i).String() })
-	if witnessv1.Request_REQUEST_ARM != witnessv1.Request(pair.RequestArm) ||
-		witnessv1.Request_REQUEST_EXPOSE != witnessv1.Request(pair.RequestExpose) || len(witnessv1.Request_name) != 3 {
+	if witnessv1.Request_REQUEST_ARM != witnessv1.Request(protocol.RequestArm) ||
+		witnessv1.Request_REQUEST_EXPOSE != witnessv1.Request(protocol.RequestExpose) || len(witnessv1.Request_name) != 3 {
 		t.Error("requests have other numbers in package pair")
 	}
-	if witnessv1.SiteRequest_SITE_REQUEST_ARM != witnessv1.SiteRequest(pair.SiteRequestArm) ||
-		witnessv1.SiteRequest_SITE_REQUEST_DISARM != witnessv1.SiteRequest(pair.SiteRequestDisarm) {
+	if witnessv1.SiteRequest_SITE_REQUEST_ARM != witnessv1.SiteRequest(protocol.SiteRequestArm) ||
+		witnessv1.SiteRequest_SITE_REQUEST_DISARM != witnessv1.SiteRequest(protocol.SiteRequestDisarm) {
 		t.Error("site requests have other numbers in package pair")
 	}
 }

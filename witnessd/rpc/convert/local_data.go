@@ -5,16 +5,6 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-func toLocalData(m *witnessv1.LocalData) *pair.LocalData {
-	if m == nil {
-		return nil
-	}
-	return &pair.LocalData{
-		Tables: m.GetTables(), Slots: m.GetSlots(), Incomplete: m.GetIncomplete(), Err: m.GetError(),
-		DisposableTables: m.GetDisposableTables(), Check: m.GetCheck(), HasUnlogged: m.GetHasUnlogged(),
-	}
-}
-
 func fromLocalDataCheck(c pair.LocalDataCheck) *witnessv1.LocalDataCheck {
 	if c.ID == "" {
 		return nil

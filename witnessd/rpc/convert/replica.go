@@ -56,21 +56,6 @@ func checkEpochHosts(hosts []*witnessv1.Replica) *pair.Refusal {
 	return nil
 }
 
-func toEpochHosts(hosts []*witnessv1.Replica) *pair.Replicas {
-	var list []pair.Replica
-	for _, h := range hosts {
-		list = append(list, ToReplicaSpec(h))
-	}
-	return pair.NewReplicas(list)
-}
-
-func toReplicaLag(m *witnessv1.ReplicaLag) pair.ReplicaLag {
-	return pair.ReplicaLag{
-		Replayed: max(0, m.GetReplayed().AsDuration()), Missing: max(0, m.GetMissing().AsDuration()),
-		Contact: max(0, m.GetContact().AsDuration()),
-	}
-}
-
 // fromAllHosts lists the hosts of a pair that has replicas. The members count as spares, which they become when they
 // are replaced.
 func fromAllHosts(r *pair.Record) (hosts []*witnessv1.Replica) {

@@ -26,7 +26,7 @@ func fromShared(r pair.Record) *witnessv1.Shared {
 
 func toSharedState(m *witnessv1.SharedState) pair.SharedState {
 	return pair.SharedState{
-		Revision: pair.Revision(m.GetRevision()), Refused: truncateLines(m.GetRefused(), maxMessages),
+		Revision: protocol.Revision(m.GetRevision()), Refused: truncateLines(m.GetRefused(), maxMessages),
 		WithoutEffect:  truncateLines(m.GetWithoutEffect(), maxMessages),
 		RestartPending: truncateLines(m.GetRestartPending(), maxPending),
 	}

@@ -32,7 +32,11 @@ func (h HostCounters) FindCgroups(pid int, known Cgroups) Cgroups {
 	if reflect.DeepEqual(membership, known.membership) {
 		return known
 	}
-	return Cgroups{h, membership, findHierarchy(membership, readProcess(h, 0, procfs.Proc.MountInfo))}
+	mounts := readProcess(h, 0, procfs.Proc.MountInfo)
+	if len(mounts) == 0 {
+		return Cgroups{host: h} // The next call tries again.
+	}
+	return Cgroups{h, membership, findHierarchy(membership, mounts)}
 }
 
 // findHierarchy prefers the I/O controller of cgroup v1, which is then missing from the unified hierarchy.

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
@@ -59,13 +58,11 @@ func findVolume(official string) (volume, error) {
 		official)
 }
 
-// isAnonymous recognizes a volume that Docker or Podman has created for the image, by its random name.
+// isAnonymous recognizes a volume that Docker or Podman has created for the image, by its random name. It does not use
+// procfs, which gives up the whole table for one odd mount.
 func isAnonymous(mountPoint string) bool {
-	mounts, _ := procfs.GetMounts() // Without them, the volume is accepted.
-	randomName := regexp.MustCompile(`/[0-9a-f]{64}/_data$`)
-	return slices.ContainsFunc(mounts, func(m *procfs.MountInfo) bool {
-		return m.MountPoint == mountPoint && randomName.MatchString(m.Root)
-	})
+	mounts, _ := os.ReadFile("/proc/self/mountinfo") // Without it, the volume is accepted.
+	return regexp.MustCompile(`/[0-9a-f]{64}/_data ` + regexp.QuoteMeta(mountPoint) + " ").Match(mounts)
 }
 
 // findOtherDatabase returns a data directory elsewhere in the volume, such as that of another version's image, or "".

@@ -39,7 +39,7 @@ def replace_value(data, keys, value):
 def edit_text(text, node, keys, value):
     if isinstance(node, yaml.SequenceNode):
         return edit_text(text, node.value[int(keys[0])], keys[1:], value)
-    entry = "%s: %s" % (keys[0], json.dumps(replace_value(None, keys[1:], value)))
+    entry = "%s: %s" % (keys[0], json.dumps(replace_value(None, keys[1:], value), ensure_ascii=False))
     for key, child in node.value:
         if key.value != keys[0]:
             continue

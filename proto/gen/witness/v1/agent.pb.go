@@ -409,11 +409,11 @@ type Hello struct {
 	AgentId string `protobuf:"bytes,2,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`
 	// Identifies this run of the agent.
 	Start string `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
-	// The agent's version, for display.
+	// The agent's version, for display. A release before 0.5.0 is refused.
 	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	// Where the agent's own HTTP endpoints are, for display; may be empty.
 	HttpAddress string `protobuf:"bytes,5,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
-	// The agent supports Answer.same.
+	// Unused. Only releases before 0.5.0 need it.
 	ReadsSame bool `protobuf:"varint,6,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
 	// Identifies this boot of this machine. A copy of the host's disk has the same agent_id but another incarnation.
 	// Empty for agents of earlier releases.
@@ -520,9 +520,9 @@ type Welcome struct {
 	// The current leader as known to this node; a new Welcome announces a change. Agents should prefer the leader,
 	// because other nodes must relay their heartbeats.
 	Leader string `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
-	// The node supports Heartbeat.same.
+	// Unused. Only releases before 0.5.0 need it.
 	ReadsSame bool `protobuf:"varint,4,opt,name=reads_same,json=readsSame,proto3" json:"reads_same,omitempty"`
-	// As in the latest Answer that has passed through this node.
+	// Unused. Only releases before 0.5.0 need it.
 	Slower uint32 `protobuf:"varint,5,opt,name=slower,proto3" json:"slower,omitempty"`
 	// Also from the latest Answer. The longer it is, the longer a connected agent waits before opening another session.
 	ReportInterval *durationpb.Duration `protobuf:"bytes,6,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
@@ -722,8 +722,7 @@ type Heartbeat struct {
 	TermHeard uint64 `protobuf:"varint,2,opt,name=term_heard,json=termHeard,proto3" json:"term_heard,omitempty"`
 	// One report for each instance that the agent has, paired or not.
 	Pairs []*PairReport `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
-	// Replaces pairs with one delta for each report in this session's last full heartbeat. Sent only to nodes that set
-	// Welcome.reads_same.
+	// Unused. Only releases before 0.5.0 need it.
 	Same []*Pulse `protobuf:"bytes,4,rep,name=same,proto3" json:"same,omitempty"`
 	// The next heartbeat follows within this time, or at once on any change. Unset: within a third of the lease.
 	ReportInterval *durationpb.Duration `protobuf:"bytes,5,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
@@ -805,7 +804,7 @@ func (x *Heartbeat) GetCluster() *ClusterReport {
 	return nil
 }
 
-// Pulse holds the report fields that change with every heartbeat even in a steady state.
+// Pulse is unused. Agents before 0.5.0 sent it in place of an unchanged report.
 type Pulse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// PairReport.promise, in nanoseconds.
@@ -956,7 +955,7 @@ type PairReport struct {
 	ShuttingDown bool `protobuf:"varint,32,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
 	// The primary asks for a switchover, because its host is shutting down.
 	AskSwitchover bool `protobuf:"varint,33,opt,name=ask_switchover,json=askSwitchover,proto3" json:"ask_switchover,omitempty"`
-	// The agent acts on PairAnswer.mirror_drained. Agents of earlier releases do not.
+	// The agent acts on PairAnswer.mirror_drained. Always set; only nodes of 0.5.0 read it.
 	ReadsMirrorDrained bool `protobuf:"varint,34,opt,name=reads_mirror_drained,json=readsMirrorDrained,proto3" json:"reads_mirror_drained,omitempty"`
 	// The primary has released commits because its mirror's host is drained or shutting down, and keeps them released.
 	MirrorOptional bool `protobuf:"varint,35,opt,name=mirror_optional,json=mirrorOptional,proto3" json:"mirror_optional,omitempty"`
@@ -976,7 +975,7 @@ type PairReport struct {
 	Urgent bool `protobuf:"varint,46,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	// How long the database has not responded or has completed no commit; unset if it is healthy. Counts as downtime.
 	HungFor *durationpb.Duration `protobuf:"bytes,47,opt,name=hung_for,json=hungFor,proto3" json:"hung_for,omitempty"`
-	// The agent supports replicas and strict pairs. Agents of earlier releases do not.
+	// The agent supports replicas and strict pairs. Always set; only nodes of 0.5.0 read it.
 	KnowsReplicas bool `protobuf:"varint,48,opt,name=knows_replicas,json=knowsReplicas,proto3" json:"knows_replicas,omitempty"`
 	// Primary: it relies on RIGHT_SOLE, and has not asked to arm.
 	Sole bool `protobuf:"varint,49,opt,name=sole,proto3" json:"sole,omitempty"`
@@ -1034,7 +1033,7 @@ type PairReport struct {
 	// Standby: what its rejoin has found; absent: it has not compared data of its own with the primary's, or it has found
 	// commits that may have been acknowledged.
 	Examination *Examination `protobuf:"bytes,84,opt,name=examination,proto3,oneof" json:"examination,omitempty"`
-	// The agent responds to PairAnswer.settings_check. Agents of earlier releases do not.
+	// The agent responds to PairAnswer.settings_check. Always set; only nodes of 0.5.0 read it.
 	ChecksSettings bool `protobuf:"varint,85,opt,name=checks_settings,json=checksSettings,proto3" json:"checks_settings,omitempty"`
 	// The result of that check, for as long as the answers ask for it.
 	SettingsCheck *SettingsCheckResult `protobuf:"bytes,86,opt,name=settings_check,json=settingsCheck,proto3,oneof" json:"settings_check,omitempty"`
@@ -2356,13 +2355,11 @@ type Answer struct {
 	Pairs []*PairAnswer `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Pairs of the heartbeat that were removed, or that name another host instead: the agent forgets their ids.
 	Removed []string `protobuf:"bytes,4,rep,name=removed,proto3" json:"removed,omitempty"`
-	// term, pairs and removed repeat this session's last full answer, and the same leases are granted again. Only earlier
-	// releases send it, and only to agents that set Hello.reads_same.
+	// Unused. Only releases before 0.5.0 need it.
 	Same bool `protobuf:"varint,5,opt,name=same,proto3" json:"same,omitempty"`
-	// For agents that do not support report_interval: the percentage by which to lengthen the policies' heartbeat
-	// interval, as far as the leases allow.
+	// Unused. Only releases before 0.5.0 need it.
 	Slower uint32 `protobuf:"varint,6,opt,name=slower,proto3" json:"slower,omitempty"`
-	// Permits a mirror to be silent for longer than a lease. Only witnesses that send no report_interval set it.
+	// Unused. Only releases before 0.5.0 need it.
 	Rest bool `protobuf:"varint,7,opt,name=rest,proto3" json:"rest,omitempty"`
 	// How often a host reports while none of its reports is urgent. Unset: at the heartbeat interval of its policies.
 	ReportInterval *durationpb.Duration `protobuf:"bytes,8,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`

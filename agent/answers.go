@@ -55,7 +55,7 @@ func (a *Agent) handleAnswer(ctx context.Context, answer link.Answer) error {
 	return nil
 }
 
-// handlePairAnswer finds the pair's instance, joining the pair if it is new, and passes p.Says, a
+// handlePairAnswer finds the pair's instance, joining the pair if it is new, and passes p.Message, a
 // [lease.WitnessResponse], to lease.Step. sent is when the heartbeat was sent (rule R1).
 func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent lease.Instant) error {
 	i := a.byPair(p.Pair)
@@ -88,7 +88,7 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent le
 	if i.operations.IsSilent(a.clock()) {
 		return nil // a drill simulates a lost host, which receives nothing either
 	}
-	if p.Mute && p.Says.Refused == lease.RefusedDuplicate {
+	if p.Mute && p.Message.Refused == lease.RefusedDuplicate {
 		return a.step(ctx, i, lease.Contested{Sent: sent, IncumbentAge: p.IncumbentAge})
 	}
 	i.operations.ConfirmResults(p.HooksRecorded)
@@ -100,7 +100,7 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent le
 	i.upkeep.SetSettingsCheck(p.SettingsCheck)
 	i.operations.ApplyDrill(ctx, p, sent, a.clock())
 	a.programs.ApplyOrder(p.Run)
-	says := p.Says
+	says := p.Message
 	says.Sent = sent
 	if file, ok := i.state.NextRevision(says, a.clock()); ok && !i.saveRevision(file, &says) {
 		return a.step(ctx, i, lease.WitnessLease{
@@ -222,7 +222,7 @@ func (a *Agent) handlePartnerAnswer(ctx context.Context, e partnerAnswer) error 
 	p.roundTrips.recordAnswer(sent, a.clock())
 	for _, says := range e.says {
 		if i := a.byPair(says.Pair); i != nil && !i.operations.IsSilent(a.clock()) {
-			if err := a.step(ctx, i, lease.PartnerResponse{Sent: sent, Host: e.partner, Says: says}); err != nil {
+			if err := a.step(ctx, i, lease.PartnerResponse{Sent: sent, Host: e.partner, Message: says}); err != nil {
 				return err
 			}
 			now := a.clock()
@@ -252,7 +252,7 @@ func (a *Agent) handleNotPartner(ctx context.Context, partner string) error {
 			continue
 		}
 		says := lease.PartnerMessage{Pair: i.state.File.Pair, Refused: link.ReasonNotPartner}
-		if err := a.step(ctx, i, lease.PartnerResponse{Host: partner, Says: says}); err != nil {
+		if err := a.step(ctx, i, lease.PartnerResponse{Host: partner, Message: says}); err != nil {
 			return err
 		}
 	}
@@ -271,7 +271,7 @@ func (a *Agent) handlePartnerRequest(ctx context.Context, e partnerRequest) erro
 			continue
 		}
 		a.heartbeat.reply = lease.PartnerMessage{}
-		if err := a.step(ctx, i, lease.PartnerRequest{Host: e.from, Says: says}); err != nil {
+		if err := a.step(ctx, i, lease.PartnerRequest{Host: e.from, Message: says}); err != nil {
 			return err
 		}
 		i.routes.RecordMessage(&i.state, e.from, says, a.clock())

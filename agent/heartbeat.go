@@ -199,7 +199,7 @@ func (a *Agent) partnerAddresses() map[string]string {
 
 // sendPartners sends each partner host the state of the pairs shared with it.
 func (a *Agent) sendPartners(now lease.Instant) {
-	says := map[string][]lease.PartnerMessage{}
+	messages := map[string][]lease.PartnerMessage{}
 	for _, i := range a.instances {
 		if !i.managed || i.operations.IsSilent(now) {
 			continue
@@ -207,12 +207,12 @@ func (a *Agent) sendPartners(now lease.Instant) {
 		message := i.routes.AddToMessage(&i.state, i.state.PartnerMessage(), now)
 		for _, peer := range i.state.Callees() {
 			if peer.LinkAddress != "" {
-				says[peer.Host] = append(says[peer.Host], message)
+				messages[peer.Host] = append(messages[peer.Host], message)
 			}
 		}
 	}
 	a.partners.SetPeers(a.partnerAddresses())
-	for host, list := range says {
+	for host, list := range messages {
 		p := a.peers[host]
 		if p == nil {
 			p = &partnerRequests{sent: map[uint64]lease.Instant{}}

@@ -123,7 +123,7 @@ func (a *Agent) applyAction(ctx context.Context, i *instance, action lease.Actio
 	case lease.SendPartner:
 		a.heartbeat.sendPartners = true
 	case lease.ReplyPartner:
-		a.heartbeat.reply = act.Says
+		a.heartbeat.reply = act.Message
 	case lease.Note:
 		level := slog.LevelInfo
 		if act.Warn {

@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// arbiterLog implements leader.Log on the Raft store.
-type arbiterLog struct {
+// leaderLog implements leader.Log on the Raft store.
+type leaderLog struct {
 	*raftstore.Store
 	clock     func() pair.Instant
 	committed func(after time.Duration)
@@ -20,7 +20,7 @@ type arbiterLog struct {
 
 // Propose wraps ErrNotProposed around errors that guarantee the entry is not in the log. After any other error
 // the outcome is unknown.
-func (l arbiterLog) Propose(ctx context.Context, entry []byte) (any, error) {
+func (l leaderLog) Propose(ctx context.Context, entry []byte) (any, error) {
 	start := l.clock()
 	result, err := l.Store.Propose(ctx, entry)
 	if err == nil {

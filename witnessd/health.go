@@ -82,7 +82,7 @@ func (n *Node) sampleProgress() progressSample {
 		}
 	}
 	s := progressSample{
-		Steps: n.arbiter.Steps(), Applied: st.Applied, MustApply: st.Applied < h.lastEntry,
+		Steps: n.runner.Steps(), Applied: st.Applied, MustApply: st.Applied < h.lastEntry,
 		Term: st.Term, Last: st.Last, RaftBusy: n.store.Busy(),
 	}
 	// A new leader starts its term once a quorum has stored its log and it has applied all of that. A former leader

@@ -68,7 +68,7 @@ func (w *world) reportsProblem(id, code string) bool {
 	})
 }
 
-// stickLeader starts a witness whose first leader is stuck in its arbiter until release is closed.
+// stickLeader starts a witness whose first leader is stuck in its loop until release is closed.
 func stickLeader(t *testing.T, ids ...string) (w *world, leader string, release chan struct{}, faults chan error) {
 	p := &trap{Handler: slog.DiscardHandler, message: "leader term started", release: make(chan struct{})}
 	w, faults = &world{t: t, logs: slog.New(p)}, make(chan error, 2)
@@ -118,7 +118,7 @@ func TestStuckLeaderWithoutSuccessorExits(t *testing.T) {
 	})
 }
 
-// The leader's heartbeats go on, its arbiter's loop turns, and its ledger has nothing to apply. A hung disk serves to
+// The leader's heartbeats go on, its loop turns, and its ledger has nothing to apply. A hung disk serves to
 // block Raft's main goroutine, so the disk's own fault is ignored.
 func TestLeaderWithStuckRaftExits(t *testing.T) {
 	t.Parallel()

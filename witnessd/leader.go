@@ -33,7 +33,7 @@ func (n *Node) runLeader(ctx context.Context, term uint64) {
 		})
 		// The next term must not wait for a webhook, which reads its secret from a disk that may hang.
 		n.deliveries.Go(func() { n.webhooks.Run(background) })
-		err = n.arbiter.Serve(ctx, pair.Term(term))
+		err = n.runner.Serve(ctx, pair.Term(term))
 	}
 	if err == nil || ctx.Err() != nil {
 		return
@@ -71,7 +71,7 @@ func (n *Node) logEvents(ctx context.Context, w *ledger.Watch) {
 
 // currentTerm implements rpc.Options.Leading. It avoids returning a nil pointer in a non-nil interface.
 func (n *Node) currentTerm() (rpc.Term, <-chan struct{}) {
-	t, changed := n.arbiter.Term()
+	t, changed := n.runner.Term()
 	if t == nil {
 		return nil, changed
 	}

@@ -97,7 +97,7 @@ type Node struct {
 	ledger   *ledger.Ledger
 	store    *raftstore.Store
 	opened   atomic.Pointer[raftstore.Store] // store, for goroutines that start before it is set
-	arbiter  *leader.Arbiter
+	runner   *leader.Runner
 	journal  *journal
 	webhooks *webhook.Sender
 	rpc      *rpc.Server
@@ -202,8 +202,8 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 	n.backups = n.newBackups(o)
 	n.probe = nodeProbe{n.identity, o.DialAPI}
 	n.openPeerChecks(o.Stream)
-	n.arbiter = leader.New(leader.Options{
-		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
+	n.runner = leader.New(leader.Options{
+		Log: leaderLog{n.store, o.Clock, func(after time.Duration) {
 			n.commitLatency.Store(int64(after))
 			recorder.Committed(after)
 		}}, Ledger: n.ledger, Clock: o.Clock, Wall: o.Wall,

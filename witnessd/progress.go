@@ -11,15 +11,15 @@ import (
 )
 
 // This file notices that a node has stopped working although its process runs. Raft does not: a leader sends
-// heartbeats, and so keeps its leadership, whatever becomes of its arbiter, its ledger and Raft's main goroutine.
+// heartbeats, and so keeps its leadership, whatever becomes of its loop, its ledger and Raft's main goroutine.
 //
-// It judges by outcome. A node makes progress if its arbiter's loop turns while it should, its ledger applies the
+// It judges by outcome. A node makes progress if its leader loop turns while it should, its ledger applies the
 // entries that are committed, and Raft is idle or gets work done. So a node is not stalled while it is busy, replays a
 // long log, or waits for a quorum or a slow disk. Time in which the whole process was paused or starved of CPU does not
 // count.
 
 const (
-	// StallTimeout is how long a node may make no progress. An idle arbiter's loop turns once a second.
+	// StallTimeout is how long a node may make no progress. An idle leader's loop turns once a second.
 	StallTimeout = 5 * time.Second
 	// FaultTimeout is how long a node may make no progress before only a restart is left.
 	FaultTimeout = 2 * StallTimeout
@@ -29,7 +29,7 @@ const (
 
 // The parts that can stall.
 var (
-	errLeaderStalled = errors.New("its arbiter makes no decisions")
+	errLeaderStalled = errors.New("its leader loop makes no decisions")
 	ErrLedger        = errors.New("its ledger does not apply committed entries")
 	ErrRaft          = errors.New("its Raft library handles no requests")
 	ErrSample        = errors.New("its Raft state cannot be read")
@@ -37,7 +37,7 @@ var (
 
 // progressSample is a node's work so far, and what it owes.
 type progressSample struct {
-	Steps      uint64 // of the arbiter's loop
+	Steps      uint64 // of the leader's loop
 	MustDecide bool   // the loop should be running
 	Applied    uint64 // index of the last entry in the ledger
 	MustApply  bool   // a later entry is committed

@@ -271,18 +271,18 @@ func (a *agent) partnerRequests(changes ...func(*lease.PartnerMessage)) lease.Pa
 	for _, change := range changes {
 		change(&msg)
 	}
-	a.step(lease.PartnerRequest{Host: partnerOf(a.s.Self), Says: msg})
+	a.step(lease.PartnerRequest{Host: partnerOf(a.s.Self), Message: msg})
 	reply := firstAction[lease.ReplyPartner](a)
-	if reply.Says.Pair == "" {
+	if reply.Message.Pair == "" {
 		a.t.Fatalf("no reply: %v", a.acts)
 	}
-	return reply.Says
+	return reply.Message
 }
 
 // partnerGrants delivers the partner's lease for a request that was sent at the given instant.
 func (a *agent) partnerGrants(sent lease.Instant, changes ...func(*lease.PartnerResponse)) {
 	a.t.Helper()
-	e := lease.PartnerResponse{Sent: sent, Host: partnerOf(a.s.Self), Says: lease.PartnerMessage{
+	e := lease.PartnerResponse{Sent: sent, Host: partnerOf(a.s.Self), Message: lease.PartnerMessage{
 		Pair: "p1", Epoch: a.disk.Epoch, Primary: a.disk.Primary, Revision: a.disk.Revision, Longest: testLease, Lease: testLease,
 	}}
 	for _, change := range changes {

@@ -10,7 +10,7 @@ import (
 
 func cannotRestart(e *lease.Observation) { e.Warnings = []lease.Warning{{BlocksRestart: true}} }
 
-func promotable(e *lease.PartnerResponse) { e.Says.Engine.Promotable = true }
+func promotable(e *lease.PartnerResponse) { e.Message.Engine.Promotable = true }
 
 // everySecond calls step once a second for d, or until the database is fenced, which it reports.
 func (a *agent) everySecond(d time.Duration, step func(elapsed time.Duration)) (fenced bool) {
@@ -64,12 +64,12 @@ func TestBadDiskStopsPrimaryOnlyForAFailover(t *testing.T) {
 			},
 			"mirror without a witness": func(a *agent) {
 				a.witnessResponds()
-				a.partnerGrants(a.now, promotable, func(e *lease.PartnerResponse) { e.Says.WitnessUnreachable = true })
+				a.partnerGrants(a.now, promotable, func(e *lease.PartnerResponse) { e.Message.WitnessUnreachable = true })
 			},
 			"full as well": func(a *agent) {
 				a.witnessResponds()
 				a.partnerGrants(a.now, promotable, func(e *lease.PartnerResponse) {
-					e.Says.Engine.Warnings = []lease.Warning{{Code: "promote_space", NotReady: true}}
+					e.Message.Engine.Warnings = []lease.Warning{{Code: "promote_space", NotReady: true}}
 				})
 			},
 		} {

@@ -83,15 +83,15 @@ type Override struct{}
 
 // PartnerResponse is the partner's response to a heartbeat of this start.
 type PartnerResponse struct {
-	Sent Instant // when the request was sent (rule R1)
-	Host string
-	Says PartnerMessage
+	Sent    Instant // when the request was sent (rule R1)
+	Host    string
+	Message PartnerMessage
 }
 
 // PartnerRequest is a heartbeat from the partner's agent. The ReplyPartner action answers it.
 type PartnerRequest struct {
-	Host string
-	Says PartnerMessage
+	Host    string
+	Message PartnerMessage
 }
 
 // EngineObserved reports a successful health check of the database.
@@ -227,7 +227,7 @@ type SendWitness struct{}
 type SendPartner struct{}
 
 // ReplyPartner answers a PartnerRequest.
-type ReplyPartner struct{ Says PartnerMessage }
+type ReplyPartner struct{ Message PartnerMessage }
 
 // Note writes a message to the agent's log.
 type Note struct {

@@ -122,15 +122,15 @@ func TestPartnerLease(t *testing.T) {
 	}
 	t.Run("to a host that is not the partner", func(t *testing.T) {
 		a := startAgent(t, "b", fileOf("b", 2, "a"), lease.Mark{})
-		a.step(lease.PartnerRequest{Host: "z", Says: lease.PartnerMessage{Pair: "p1", Epoch: 2, Primary: "z", AskLease: true}})
-		if reply := firstAction[lease.ReplyPartner](a).Says; reply.Lease > 0 || reply.Refused == "" {
+		a.step(lease.PartnerRequest{Host: "z", Message: lease.PartnerMessage{Pair: "p1", Epoch: 2, Primary: "z", AskLease: true}})
+		if reply := firstAction[lease.ReplyPartner](a).Message; reply.Lease > 0 || reply.Refused == "" {
 			t.Errorf("replied %+v", reply)
 		}
 	})
 	t.Run("without a file", func(t *testing.T) {
 		a := startWithoutFile(t, "b")
-		a.step(lease.PartnerRequest{Host: "a", Says: lease.PartnerMessage{Pair: "p1", Epoch: 2, Primary: "a", AskLease: true}})
-		if reply := firstAction[lease.ReplyPartner](a).Says; reply.Lease > 0 || reply.Refused == "" || a.saved {
+		a.step(lease.PartnerRequest{Host: "a", Message: lease.PartnerMessage{Pair: "p1", Epoch: 2, Primary: "a", AskLease: true}})
+		if reply := firstAction[lease.ReplyPartner](a).Message; reply.Lease > 0 || reply.Refused == "" || a.saved {
 			t.Errorf("replied %+v, saved %t", reply, a.saved)
 		}
 	})

@@ -96,9 +96,9 @@ func (h *fuzzHost) playEvent(s *source) {
 		h.now = h.now.Add(time.Duration(s.pick(256)) * 20 * ms)
 		h.step(lease.Tick{})
 	case answers:
-		h.step(lease.PartnerResponse{Sent: sent, Host: choose(s, "b", "a", "c", ""), Says: h.drawMessage(s)})
+		h.step(lease.PartnerResponse{Sent: sent, Host: choose(s, "b", "a", "c", ""), Message: h.drawMessage(s)})
 	case partnerAsks:
-		h.step(lease.PartnerRequest{Host: choose(s, "b", "a", "c", ""), Says: h.drawMessage(s)})
+		h.step(lease.PartnerRequest{Host: choose(s, "b", "a", "c", ""), Message: h.drawMessage(s)})
 	case exits:
 		h.step(lease.EngineExited{Reason: "fuzz"})
 	case fenced:
@@ -218,8 +218,8 @@ func (h *fuzzHost) step(ev lease.Event) {
 				h.t.Fatalf("%+v: promotes with %+v on disk and fence %+v", ev, h.disk, h.fence)
 			}
 		case lease.ReplyPartner:
-			if act.Says.Lease > 0 && (h.disk.Primary != "b" || h.disk.Mirror != "a" || act.Says.Epoch != h.disk.Epoch) {
-				h.t.Fatalf("%+v: granted %+v with %+v on disk", ev, act.Says, h.disk)
+			if act.Message.Lease > 0 && (h.disk.Primary != "b" || h.disk.Mirror != "a" || act.Message.Epoch != h.disk.Epoch) {
+				h.t.Fatalf("%+v: granted %+v with %+v on disk", ev, act.Message, h.disk)
 			}
 		}
 	}

@@ -51,7 +51,7 @@ func (s *State) handleContested(e Contested, now Instant, o *out) {
 // acceptance takes precedence.
 func (s *State) refusedByPartner(e PartnerResponse, now Instant, o *out) {
 	if !s.witnessReachable(now) {
-		s.checkIfCopy(Contested{Sent: e.Sent, IncumbentAge: e.Says.IncumbentAge}, now, o)
+		s.checkIfCopy(Contested{Sent: e.Sent, IncumbentAge: e.Message.IncumbentAge}, now, o)
 	}
 }
 

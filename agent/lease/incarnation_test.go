@@ -12,7 +12,7 @@ import (
 // has just rebooted, it would take them for another machine with its name, and stay fenced (rule R17).
 func TestFormerMirrorProvesNoCopy(t *testing.T) {
 	a := startAgent(t, "a", fileOf("a", 1, "a"), lease.Mark{})
-	a.step(lease.PartnerResponse{Host: "b", Sent: a.now, Says: lease.PartnerMessage{Pair: "p1", Incarnation: "b1"}})
+	a.step(lease.PartnerResponse{Host: "b", Sent: a.now, Message: lease.PartnerMessage{Pair: "p1", Incarnation: "b1"}})
 	a.witnessResponds(newEpoch("a"), func(r *lease.WitnessResponse) { r.Mirror, r.Peer.Host = "c", "c" })
 	wantUnprovenRefusal(t, a.step(contestedRequest("c")))
 }
@@ -20,7 +20,7 @@ func TestFormerMirrorProvesNoCopy(t *testing.T) {
 // TestRefusalProvesNoCopy: a rebooted host that lacks its epoch file answers without naming its incarnation.
 func TestRefusalProvesNoCopy(t *testing.T) {
 	a := startAgent(t, "a", fileOf("a", 1, "a"), lease.Mark{})
-	a.step(lease.PartnerResponse{Host: "b", Sent: a.now, Says: lease.PartnerMessage{Pair: "p1", Refused: "NO_EPOCH_FILE"}})
+	a.step(lease.PartnerResponse{Host: "b", Sent: a.now, Message: lease.PartnerMessage{Pair: "p1", Refused: "NO_EPOCH_FILE"}})
 	wantUnprovenRefusal(t, a.step(contestedRequest("b")))
 }
 
@@ -66,17 +66,17 @@ func TestCopyGetsNoLease(t *testing.T) {
 	b := startAgent(t, "b", fileOf("b", 1, "a"), lease.Mark{})
 	ask := func(at time.Duration, incarnation string) lease.PartnerMessage {
 		b.at(at)
-		for _, act := range b.step(lease.PartnerRequest{Host: "a", Says: lease.PartnerMessage{
+		for _, act := range b.step(lease.PartnerRequest{Host: "a", Message: lease.PartnerMessage{
 			Pair: "p1", Epoch: 1, Primary: "a", Revision: 10, Incarnation: incarnation, AskLease: true,
 		}}) {
 			if reply, ok := act.(lease.ReplyPartner); ok {
-				return reply.Says
+				return reply.Message
 			}
 		}
 		t.Fatalf("%s got no reply", incarnation)
 		return lease.PartnerMessage{}
 	}
-	respond := func(msg lease.PartnerMessage) { b.step(lease.PartnerResponse{Host: "a", Sent: b.now, Says: msg}) }
+	respond := func(msg lease.PartnerMessage) { b.step(lease.PartnerResponse{Host: "a", Sent: b.now, Message: msg}) }
 
 	granted := ask(10*time.Second, "a1").Lease
 	if granted == 0 {
@@ -96,14 +96,14 @@ func TestCopyGetsNoLease(t *testing.T) {
 }
 
 func contestedRequest(host string) lease.PartnerRequest {
-	return lease.PartnerRequest{Host: host, Says: lease.PartnerMessage{Pair: "p1", Incarnation: host + "2", Contested: true}}
+	return lease.PartnerRequest{Host: host, Message: lease.PartnerMessage{Pair: "p1", Incarnation: host + "2", Contested: true}}
 }
 
 func wantUnprovenRefusal(t *testing.T, acts []lease.Action) {
 	t.Helper()
 	if !slices.ContainsFunc(acts, func(act lease.Action) bool {
 		reply, ok := act.(lease.ReplyPartner)
-		return ok && reply.Says.Refused == lease.RefusedDuplicate && reply.Says.IncumbentAge == 0
+		return ok && reply.Message.Refused == lease.RefusedDuplicate && reply.Message.IncumbentAge == 0
 	}) {
 		t.Errorf("got %+v, want a refusal without an incumbent's age", acts)
 	}

@@ -76,7 +76,7 @@ func TestLeaseThatDoesNotCount(t *testing.T) {
 		grant func(a *agent)
 	}{
 		{"partner's of an older epoch", func(a *agent) {
-			a.partnerGrants(a.now, func(e *lease.PartnerResponse) { e.Says.Epoch-- })
+			a.partnerGrants(a.now, func(e *lease.PartnerResponse) { e.Message.Epoch-- })
 		}},
 		{"of a host that is not the partner", func(a *agent) {
 			a.partnerGrants(a.now, func(e *lease.PartnerResponse) { e.Host = "c" })
@@ -86,7 +86,7 @@ func TestLeaseThatDoesNotCount(t *testing.T) {
 		}},
 		{"witness's refusal", func(a *agent) { a.witnessResponds(noLease) }},
 		{"partner's refusal", func(a *agent) {
-			a.partnerGrants(a.now, func(e *lease.PartnerResponse) { e.Says.Lease, e.Says.Refused = 0, "NO" })
+			a.partnerGrants(a.now, func(e *lease.PartnerResponse) { e.Message.Lease, e.Message.Refused = 0, "NO" })
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {

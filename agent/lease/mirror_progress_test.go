@@ -32,7 +32,7 @@ func TestFlushOnSaturatedDiskIsNotSilence(t *testing.T) {
 	for d := 200 * ms; a.report().Request != protocol.RequestExpose; d += 200 * ms {
 		a.at(d)
 		a.witnessResponds()
-		a.partnerGrants(a.now, func(e *lease.PartnerResponse) { e.Says.Flushing = d <= 10*time.Second })
+		a.partnerGrants(a.now, func(e *lease.PartnerResponse) { e.Message.Flushing = d <= 10*time.Second })
 		a.observeEngine(func(e *lease.Observation) { e.Position++ })
 		if exposes := a.report().Request == protocol.RequestExpose; exposes != (d >= 12*time.Second) {
 			t.Fatalf("at %v, asks to expose: %v", d, exposes)

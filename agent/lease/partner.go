@@ -4,12 +4,12 @@ import "slices"
 
 // handlePartnerResponse handles the partner's response, which may carry a lease or a later epoch.
 func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
-	s.learnFromThirdHost(e.Host, e.Says, now, o)
+	s.learnFromThirdHost(e.Host, e.Message, now, o)
 	if !s.Known || e.Host != s.File.Peer.Host {
 		s.handleSiteLease(e)
 		return
 	}
-	msg := e.Says
+	msg := e.Message
 	if msg.Refused == RefusedDuplicate {
 		s.refusedByPartner(e, now, o)
 	}
@@ -39,28 +39,28 @@ func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 
 // handlePartnerRequest answers the partner's heartbeat, and grants a lease if the rules allow.
 func (s *State) handlePartnerRequest(e PartnerRequest, now Instant, o *out) {
-	s.learnFromThirdHost(e.Host, e.Says, now, o)
+	s.learnFromThirdHost(e.Host, e.Message, now, o)
 	if s.isThirdHost(e.Host) {
-		o.add(ReplyPartner{Says: s.buildReply()})
+		o.add(ReplyPartner{Message: s.buildReply()})
 		return
 	}
 	if !s.Known || e.Host != s.File.Peer.Host {
-		o.add(ReplyPartner{Says: PartnerMessage{Pair: e.Says.Pair, Refused: "NO_EPOCH_FILE"}})
+		o.add(ReplyPartner{Message: PartnerMessage{Pair: e.Message.Pair, Refused: "NO_EPOCH_FILE"}})
 		return
 	}
 	switch {
-	case s.File.Duplicate || s.partnerUnproven(e.Says, now):
+	case s.File.Duplicate || s.partnerUnproven(e.Message, now):
 		return
-	case !s.FromPartner(e.Says, now):
-		o.add(ReplyPartner{Says: s.refuseDuplicate(now)})
+	case !s.FromPartner(e.Message, now):
+		o.add(ReplyPartner{Message: s.refuseDuplicate(now)})
 		return
 	}
-	s.applyPartnerMessage(e.Says, now, o)
+	s.applyPartnerMessage(e.Message, now, o)
 	s.advanceMarks(now, o) // the reply may open the primary
 	reply := s.buildReply()
 	reply.SiteLease = s.grantSiteLease(e, now)
 	reply.WitnessUnreachable = !s.witnessReachable(now)
-	if e.Says.AskLease {
+	if e.Message.AskLease {
 		reply.Refused = s.leaseRefusal(e)
 		if reply.Refused == "" {
 			reply.Lease = s.File.Timing.Lease
@@ -68,7 +68,7 @@ func (s *State) handlePartnerRequest(e PartnerRequest, now Instant, o *out) {
 			s.promise = max(s.promise, now.Add(reply.Lease))
 		}
 	}
-	o.add(ReplyPartner{Says: reply})
+	o.add(ReplyPartner{Message: reply})
 }
 
 // leaseRefusal returns why the partner gets no lease, or "" (rule R7). The partner must be the primary, and this
@@ -77,13 +77,13 @@ func (s *State) leaseRefusal(e PartnerRequest) string {
 	switch {
 	case s.File.Epoch == 0:
 		return "FORMING"
-	case e.Says.Epoch != s.File.Epoch:
+	case e.Message.Epoch != s.File.Epoch:
 		return "STALE_EPOCH"
 	case s.File.Primary != e.Host || s.File.Mirror != s.Self:
 		return "NOT_PRIMARY"
 	case s.partnerReleased >= s.File.Epoch:
 		return "EPOCH_RELEASED"
-	case s.epoch.order == OrderWithhold && s.epoch.orderEpoch == s.File.Epoch && e.Says.Revision <= s.File.Revision:
+	case s.epoch.order == OrderWithhold && s.epoch.orderEpoch == s.File.Epoch && e.Message.Revision <= s.File.Revision:
 		// A partner with a later revision still gets its lease: this host may be cut off from the witness, and its
 		// order outdated.
 		return "LEASE_WITHHELD"

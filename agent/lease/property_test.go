@@ -53,8 +53,8 @@ func (n *oracle) step(ev lease.Event) {
 				ops++
 			}
 		case lease.ReplyPartner:
-			if act.Says.Lease > 0 {
-				n.checkGrant(act.Says, acts[:i])
+			if act.Message.Lease > 0 {
+				n.checkGrant(act.Message, acts[:i])
 			}
 		case lease.SendWitness, lease.SendPartner, lease.Note:
 		}
@@ -192,7 +192,7 @@ func TestAgentKeepsTheRules(t *testing.T) {
 				} else {
 					msg.Lease = 0
 				}
-				n.step(lease.PartnerResponse{Sent: sent, Host: "b", Says: msg})
+				n.step(lease.PartnerResponse{Sent: sent, Host: "b", Message: msg})
 			},
 			"partner asks": func(t *rapid.T) {
 				n.t = t
@@ -206,7 +206,7 @@ func TestAgentKeepsTheRules(t *testing.T) {
 				if rapid.IntRange(0, 9).Draw(t, "release asked") == 0 {
 					msg.ReleaseAsked = msg.Epoch
 				}
-				n.step(lease.PartnerRequest{Host: "b", Says: msg})
+				n.step(lease.PartnerRequest{Host: "b", Message: msg})
 			},
 			"look": func(t *rapid.T) { n.t = t; n.step(lease.EngineObserved{Engine: n.drawObservation(t)}) },
 			"exit": func(t *rapid.T) { n.t = t; n.step(lease.EngineExited{Reason: "test"}) },

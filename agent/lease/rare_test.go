@@ -114,7 +114,7 @@ func TestCloneTakesNoLease(t *testing.T) {
 
 func TestPartnerNamesAnUnknownPrimary(t *testing.T) {
 	a := startAgent(t, "a", fileOf("a", 1, "a"), lease.Mark{})
-	a.partnerGrants(a.now, func(r *lease.PartnerResponse) { r.Says.Epoch, r.Says.Primary, r.Says.Lease = 3, "c", 0 })
+	a.partnerGrants(a.now, func(r *lease.PartnerResponse) { r.Message.Epoch, r.Message.Primary, r.Message.Lease = 3, "c", 0 })
 	if a.disk.Primary != "c" || a.disk.Peer != (lease.Peer{Host: "c"}) {
 		t.Errorf("saved %+v", a.disk)
 	}

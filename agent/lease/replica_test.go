@@ -134,7 +134,9 @@ func TestSiteDeadlines(t *testing.T) {
 	a := solePrimary(t)
 	a.witnessResponds(withSoleRight, withSiteStandby, nextRevision)
 	a.observeEngine(func(e *lease.Observation) { e.Timeline = 1 })
-	a.partnerGrants(a.now, func(r *lease.PartnerResponse) { r.Host, r.Says.SiteLease, r.Says.Engine = "s", siteLimit, a.engine })
+	a.partnerGrants(a.now, func(r *lease.PartnerResponse) {
+		r.Host, r.Message.SiteLease, r.Message.Engine = "s", siteLimit, a.engine
+	})
 	if got := a.report().SiteRequest; got != protocol.SiteRequestArm || a.fence.Endless {
 		t.Fatalf("requests %v with the fence at %+v", got, a.fence)
 	}

@@ -29,7 +29,7 @@ func TestSickDiskSkipsHandOverOnlyIfNothingIsLost(t *testing.T) {
 		"strict":          {record: func(r *lease.WitnessResponse) { r.Strict = true }},
 		"loss bound":      {engine: func(e *lease.Observation) { e.LossBound = time.Second }},
 		"needs a release": {engine: func(e *lease.Observation) { e.NeedsRelease = true }},
-		"not promotable":  {partner: func(e *lease.PartnerResponse) { e.Says.Engine.Promotable = false }},
+		"not promotable":  {partner: func(e *lease.PartnerResponse) { e.Message.Engine.Promotable = false }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := leasedPrimary(t)
@@ -106,7 +106,7 @@ func TestUnsavedOrderStopsOnlyASickPrimary(t *testing.T) {
 }
 
 func TestUnresponsiveServerOnHungDiskIsStoppedOnlyForAFailover(t *testing.T) {
-	hung := func(e *lease.PartnerResponse) { e.Says.Health.Disk = hosthealth.DiskSuspect }
+	hung := func(e *lease.PartnerResponse) { e.Message.Health.Disk = hosthealth.DiskSuspect }
 	for name, respond := range map[string]func(*agent){
 		"ready":          func(a *agent) { a.witnessResponds(); a.partnerGrants(a.now, promotable) },
 		"exposed":        func(a *agent) { a.witnessResponds(withSoleRight, nextRevision) },
@@ -129,7 +129,7 @@ func TestUnresponsiveServerOnHungDiskIsStoppedOnlyForAFailover(t *testing.T) {
 
 // TestSuspectDiskExcusesNoHangForever: the verdict on an idle disk that cannot be probed never changes.
 func TestSuspectDiskExcusesNoHangForever(t *testing.T) {
-	suspect := func(e *lease.PartnerResponse) { e.Says.Health.Disk = hosthealth.DiskSuspect }
+	suspect := func(e *lease.PartnerResponse) { e.Message.Health.Disk = hosthealth.DiskSuspect }
 	for name, respond := range map[string]func(*agent){
 		"exposed":      func(a *agent) { a.witnessResponds(withSoleRight, nextRevision) },
 		"no witness":   func(a *agent) { a.partnerGrants(a.now, promotable) },

@@ -113,7 +113,7 @@ func (s *State) assumeSiteRequest(e WitnessResponse) {
 // answered may be a copy of the standby.
 func (s *State) grantSiteLease(e PartnerRequest, now Instant) time.Duration {
 	f := &s.File
-	asked := e.Says.AskSiteLease == s.Self && e.Says.Epoch == f.Epoch
+	asked := e.Message.AskSiteLease == s.Self && e.Message.Epoch == f.Epoch
 	eligible := s.IsReplica() && f.Followed == f.Epoch && s.witnessAnswered
 	if !asked || f.Site.Withheld || !eligible {
 		return 0
@@ -126,7 +126,7 @@ func (s *State) grantSiteLease(e PartnerRequest, now Instant) time.Duration {
 // everything, whichever is earlier.
 func (s *State) handleSiteLease(e PartnerResponse) {
 	site := &s.site
-	msg := e.Says
+	msg := e.Message
 	granted := msg.Epoch == s.File.Epoch && msg.SiteLease > 0 && msg.SiteLease == s.File.Site.Limit
 	if !s.isPrimary() || e.Host != site.granter || !granted {
 		return

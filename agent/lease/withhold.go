@@ -89,7 +89,7 @@ func (w *Withholder) Record(s *State, ev Event, now Instant) {
 	case WitnessResponse, WitnessLease:
 		w.recordContact(now)
 	case PartnerResponse:
-		if e.Host == s.File.Mirror && e.Says.Epoch == s.File.Epoch && e.Says.Lease > 0 {
+		if e.Host == s.File.Mirror && e.Message.Epoch == s.File.Epoch && e.Message.Lease > 0 {
 			w.mirrorHeard = now
 			w.recordContact(now)
 		}

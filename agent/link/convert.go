@@ -98,7 +98,7 @@ func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 			problems = append(problems, decodeProblem{pair: wire.LimitText(p.GetPair()), what: err.Error()})
 		}
 		if answer.Pair != "" {
-			answer.Says.ReportInterval = a.ReportInterval
+			answer.Message.ReportInterval = a.ReportInterval
 			a.Pairs = append(a.Pairs, answer)
 		}
 	}
@@ -126,7 +126,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	a := PairAnswer{
 		Pair: m.GetPair(), Name: m.GetName(), Instance: m.GetInstance(), Mute: true, HooksRecorded: m.GetHooksRecorded(),
 	}
-	a.Says = lease.WitnessResponse{Term: term, Name: m.GetName(), Refused: wire.LimitText(m.GetRefused())}
+	a.Message = lease.WitnessResponse{Term: term, Name: m.GetName(), Refused: wire.LimitText(m.GetRefused())}
 	a.IncumbentAge = m.GetIncumbentAge().AsDuration()
 	if m.GetMute() {
 		return a, nil
@@ -137,15 +137,15 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 		// announces a removal.
 		return a, nil
 	}
-	says, err := decodePairState(m)
+	response, err := decodePairState(m)
 	if err != nil {
-		a.Says.Refused = RefusedNotUnderstood
+		a.Message.Refused = RefusedNotUnderstood
 		return a, err
 	}
-	says.Term = a.Says.Term
-	says.Name = a.Says.Name
-	says.Refused = a.Says.Refused
-	a.Mute, a.Says, a.Shared = false, says, sharedOf(m.GetPair(), m.GetShared())
+	response.Term = a.Message.Term
+	response.Name = a.Message.Name
+	response.Refused = a.Message.Refused
+	a.Mute, a.Message, a.Shared = false, response, sharedOf(m.GetPair(), m.GetShared())
 	a.Drill, a.SettingsCheck = drillOf(m.GetDrill()), decodeSettingsCheck(m.GetSettingsCheck())
 	a.Run = ProgramOrder{
 		Campaign: wire.LimitText(m.GetRun().GetCampaign()), Program: wire.LimitText(m.GetRun().GetProgram()),
@@ -159,44 +159,49 @@ const RefusedNotUnderstood = "NOT_UNDERSTOOD"
 
 // decodePairState converts the state of a forming or ready pair.
 func decodePairState(m *witnessv1.PairAnswer) (lease.WitnessResponse, error) {
-	var says lease.WitnessResponse
+	var response lease.WitnessResponse
 	var err error
-	says.Forming, err = decodeStage(m.GetStage())
+	response.Forming, err = decodeStage(m.GetStage())
 	if err != nil {
-		return says, err
+		return response, err
 	}
-	says.Right, err = decodeRight(m.GetRight())
+	response.Right, err = decodeRight(m.GetRight())
 	if err != nil {
-		return says, err
+		return response, err
 	}
-	says.Automatic, err = decodeMode(m.GetMode())
+	response.Automatic, err = decodeMode(m.GetMode())
 	if err != nil {
-		return says, err
+		return response, err
 	}
-	says.Ask, says.AskEpoch, err = decodeProcedure(m.GetProcedure())
+	response.Ask, response.AskEpoch, err = decodeProcedure(m.GetProcedure())
 	if err != nil {
-		return says, err
+		return response, err
 	}
-	says.Task, err = decodeTask(m.GetTask())
+	response.Task, err = decodeTask(m.GetTask())
 	if err != nil {
-		return says, err
+		return response, err
 	}
-	says.Revision = protocol.Revision(m.GetRevision())
-	says.Epoch = protocol.Epoch(m.GetEpoch())
-	says.Primary = m.GetPrimary()
-	says.Mirror = m.GetMirror()
-	says.Timing, says.Longest = decodeTiming(m.GetPolicy()), m.GetLongestLease().AsDuration()
-	says.Peer = decodePeer(m.GetPartner())
-	says.Lease = m.GetLease().AsDuration()
-	says.Released = protocol.Epoch(m.GetReleased())
-	says.Restart = m.GetRestart()
-	says.MirrorDrained = m.GetMirrorDrained()
-	says.PartnerIncarnation = m.GetPartnerIncarnation()
-	says.Challenge = m.GetChallenge()
-	says.Hosts, says.Strict, says.Site = decodeRoster(m.GetHosts()), m.GetPolicy().GetStrict(), decodeSiteOrder(m)
-	says.Marks, says.LocalData = wire.ToMarks(m.GetMarks()), decodeLocalDataOrder(m)
-	says.LeaveSick, says.MirrorLagTimeout = m.GetPolicy().GetLeaveSick(), m.GetPolicy().GetMirrorLagTimeout().AsDuration()
-	return says, checkPairState(says)
+	response.Revision = protocol.Revision(m.GetRevision())
+	response.Epoch = protocol.Epoch(m.GetEpoch())
+	response.Primary = m.GetPrimary()
+	response.Mirror = m.GetMirror()
+	response.Timing = decodeTiming(m.GetPolicy())
+	response.Longest = m.GetLongestLease().AsDuration()
+	response.Peer = decodePeer(m.GetPartner())
+	response.Lease = m.GetLease().AsDuration()
+	response.Released = protocol.Epoch(m.GetReleased())
+	response.Restart = m.GetRestart()
+	response.MirrorDrained = m.GetMirrorDrained()
+	response.PartnerIncarnation = m.GetPartnerIncarnation()
+	response.Challenge = m.GetChallenge()
+	response.Hosts = decodeRoster(m.GetHosts())
+	response.Strict = m.GetPolicy().GetStrict()
+	response.Site = decodeSiteOrder(m)
+	response.Marks = wire.ToMarks(m.GetMarks())
+	response.LocalData = decodeLocalDataOrder(m)
+	response.LeaveSick = m.GetPolicy().GetLeaveSick()
+	response.MirrorLagTimeout = m.GetPolicy().GetMirrorLagTimeout().AsDuration()
+	return response, checkPairState(response)
 }
 
 func decodeStage(s witnessv1.Stage) (bool, error) {

@@ -119,9 +119,9 @@ func TestMute(t *testing.T) {
 				t.Errorf("error %v, want %q", err, tt.want)
 			}
 			want := PairAnswer{Pair: "p-1", Name: "sales", Instance: "main", Mute: true}
-			want.Says = lease.WitnessResponse{Term: 7, Name: "sales", Refused: "NO"}
+			want.Message = lease.WitnessResponse{Term: 7, Name: "sales", Refused: "NO"}
 			if tt.want != "" {
-				want.Says.Refused = RefusedNotUnderstood
+				want.Message.Refused = RefusedNotUnderstood
 			}
 			if got != want {
 				t.Errorf("got %+v, want %+v", got, want)
@@ -154,7 +154,7 @@ func TestTotal(t *testing.T) {
 		randomizeFields(t, m.ProtoReflect(), 3)
 		answer, problems := decodeAnswer(m)
 		for i, p := range answer.Pairs {
-			if !p.Mute && (p.Says.Lease < 0 || p.Says.Lease > p.Says.Longest || p.Says.Timing.Guard <= 0) {
+			if !p.Mute && (p.Message.Lease < 0 || p.Message.Lease > p.Message.Longest || p.Message.Timing.Guard <= 0) {
 				t.Errorf("pair %d is not mute: %+v", i, p)
 			}
 		}

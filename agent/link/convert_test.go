@@ -195,7 +195,7 @@ func TestNoFieldOfTheRecordIsForgotten(t *testing.T) {
 	if len(problems) > 0 {
 		t.Fatal(problems)
 	}
-	visitLeaves(reflect.ValueOf(got.Pairs[0].Says), "", func(field string, v reflect.Value) {
+	visitLeaves(reflect.ValueOf(got.Pairs[0].Message), "", func(field string, v reflect.Value) {
 		known := field != "Sent" && field != "Forming" // the sender's own; and this pair is ready
 		known = known && field != "Site.Withheld"      // excludes an order; see TestAsks
 		if v.IsZero() == known {

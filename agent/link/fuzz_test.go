@@ -47,7 +47,7 @@ func FuzzAnswer(f *testing.F) {
 			t.Fatalf("%d pairs became %d, with %d problems", len(m.GetPairs()), len(a.Pairs), len(problems))
 		}
 		for _, p := range a.Pairs {
-			s := p.Says
+			s := p.Message
 			if p.Pair == "" || s.Term != m.GetTerm() {
 				t.Fatalf("%+v", p)
 			}

@@ -105,11 +105,11 @@ type PairAnswer struct {
 	Pair     string
 	Name     string
 	Instance string // on this host
-	// Mute means that the witness withholds the pair's state, or that part of it was not understood. Says then has
+	// Mute means that the witness withholds the pair's state, or that part of it was not understood. Message then has
 	// only Term, Name and Refused, for display, and must not be passed to lease.Step.
 	Mute bool
-	// Says has a zero Sent, because only the sender knows when the heartbeat was sent (rule R1).
-	Says lease.WitnessResponse
+	// Message has a zero Sent, because only the sender knows when the heartbeat was sent (rule R1).
+	Message lease.WitnessResponse
 	// HooksRecorded is the sequence up to which this agent process's hook results are recorded. It is valid even
 	// in a mute answer.
 	HooksRecorded uint64

@@ -334,7 +334,7 @@ func TestNewerWitness(t *testing.T) {
 		expect(t, "pairs", answers[0].Pairs, []link.PairAnswer{
 			{
 				Pair: "p-1", Name: "sales", Instance: "main",
-				Says: lease.WitnessResponse{
+				Message: lease.WitnessResponse{
 					Term: 5, Revision: 7, Epoch: 2, Primary: "db1", Mirror: "db2", Right: lease.RightLeased,
 					Automatic: true, Name: "sales", Longest: 4 * time.Second, Lease: 3 * time.Second,
 					Timing: lease.Timing{
@@ -345,7 +345,7 @@ func TestNewerWitness(t *testing.T) {
 			},
 			{
 				Pair: "p-2", Name: "sales", Instance: "main", Mute: true,
-				Says: lease.WitnessResponse{Term: 5, Name: "sales", Refused: link.RefusedNotUnderstood},
+				Message: lease.WitnessResponse{Term: 5, Name: "sales", Refused: link.RefusedNotUnderstood},
 			},
 		})
 		expect(t, "lines about the pair", w.log.with("right 99 is not known"), 1)

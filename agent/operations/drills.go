@@ -30,10 +30,10 @@ type drillParticipant struct {
 func (r *Runner) ApplyDrill(ctx context.Context, p link.PairAnswer, sent, now lease.Instant) {
 	d := &r.drill
 	// A delayed answer may belong to a drill that has finished.
-	if p.Drill.Task == drill.Fall && now.Sub(sent) < p.Says.Timing.Lease {
+	if p.Drill.Task == drill.Fall && now.Sub(sent) < p.Message.Timing.Lease {
 		d.beginSilence(ctx, p.Drill, now)
 	}
-	peer := p.Says.Peer
+	peer := p.Message.Peer
 	d.SetOrder(p.Drill, map[string]string{d.host: d.engine.Address(), peer.Host: peer.ServiceAddress})
 }
 

@@ -24,9 +24,9 @@ func (a Access) Covers(id pair.ID) bool { return a == nil || a(id) }
 
 // CoversRequest reports whether a request stays within the pair's present instances, or the caller has no limit. A new
 // instance has no labels that show who owns it.
-func (a Access) CoversRequest(r pair.Record, wish pair.AdminRequest) bool {
+func (a Access) CoversRequest(r pair.Record, request pair.AdminRequest) bool {
 	adds := false
-	switch req := wish.(type) {
+	switch req := request.(type) {
 	case pair.AddReplicaRequest:
 		known, present := r.Host(req.Replica.Host)
 		adds = !present || (req.Replica.Instance != "" && req.Replica.Instance != known.Instance)

@@ -53,7 +53,7 @@ func (v View) WithCampaigns(all []campaign.Campaign) View {
 
 // Request is a change of one pair, with its origin. By default that is an operator.
 type Request struct {
-	Wish      pair.AdminRequest
+	Request   pair.AdminRequest
 	Campaign  *campaign.Campaign // of which it is a step
 	Automatic bool               // a window has opened, or the primary is sick; see [Due] and [SickHosts.Scan]
 }
@@ -96,11 +96,11 @@ func (d Decision) AddTo(v pair.Verdict) pair.Verdict {
 // Admit decides whether a request may be passed to its pair.
 func Admit(v View, p campaign.Pair, req Request) Decision {
 	r := &p.Record
-	effect := pair.PredictEffect(*r, p.Watch, req.Wish, v.Now)
+	effect := pair.PredictEffect(*r, p.Watch, req.Request, v.Now)
 	if effect.Forced || (effect.Repairs && req.Campaign == nil) { // a campaign's exchange only prepares a planned move
 		return nil
 	}
-	_, drill := req.Wish.(pair.DrillRequest)
+	_, drill := req.Request.(pair.DrillRequest)
 	drained := Check{Name: "mirror's host is not drained",
 		Refusal: cmp.Or(v.CheckNotDrained(effect.Targets...), v.checkNoScript(effect.Targets))}
 	if drill {
@@ -121,7 +121,7 @@ func Admit(v View, p campaign.Pair, req Request) Decision {
 	if drill {
 		d = append(d, Check{"no other drill in the site", "there is none", v.checkOtherDrills(r)})
 	}
-	if s, ok := req.Wish.(pair.SwitchoverRequest); ok && s.LeavesSick {
+	if s, ok := req.Request.(pair.SwitchoverRequest); ok && s.LeavesSick {
 		return d // Clients suffer, so this does not wait until all is well.
 	}
 	if drill || req.Automatic {
@@ -136,8 +136,8 @@ func Admit(v View, p campaign.Pair, req Request) Decision {
 // ForCampaign returns a pair as a campaign needs it, so that each of its steps passes [Admit].
 func (v *View) ForCampaign(p campaign.Pair) campaign.Pair {
 	_, p.Drained = v.Drain(p.Record.Mirror)
-	p.Admit = func(c campaign.Campaign, p campaign.Pair, wish pair.AdminRequest) *pair.Refusal {
-		return Admit(*v, p, Request{Wish: wish, Campaign: &c}).Refusal()
+	p.Admit = func(c campaign.Campaign, p campaign.Pair, request pair.AdminRequest) *pair.Refusal {
+		return Admit(*v, p, Request{Request: request, Campaign: &c}).Refusal()
 	}
 	return p
 }

@@ -60,30 +60,30 @@ func TestDrainStaysSafe(t *testing.T) {
 	strict := pair.CommandRequest{Body: pair.SetPolicy{Policy: policy}}
 	for name, c := range map[string]struct {
 		drained          pair.HostID
-		wish             pair.AdminRequest
+		request          pair.AdminRequest
 		strict, rebooted bool
 		want             pair.Reason
 	}{
-		"strict":                  {drained: "a", wish: strict, want: refused},
-		"strict after the reboot": {drained: "a", wish: strict, rebooted: true},
-		"strict, drained spare":   {drained: "c", wish: strict},
-		"already strict":          {drained: "a", wish: strict, strict: true},
-		"switchover to it":        {drained: "a", wish: pair.SwitchoverRequest{}, rebooted: true, want: refused},
-		"switchover from it":      {drained: "b", wish: pair.SwitchoverRequest{}, strict: true},
-		"restart":                 {drained: "a", wish: pair.RestartRequest{}, want: refused},
-		"restart in place":        {drained: "a", wish: pair.RestartRequest{Interrupt: true}},
-		"restart of the replica":  {drained: "c", wish: pair.RestartRequest{Replica: "c"}},
-		"exchange to it":          {drained: "c", wish: pair.ExchangeRequest{Host: "c"}, want: refused},
-		"exchange from it":        {drained: "a", wish: pair.ExchangeRequest{Host: "c"}, strict: true},
-		"drill":                   {drained: "b", wish: pair.DrillRequest{}, want: refused},
-		"forced failover":         {drained: "a", wish: pair.ForcedFailoverRequest{}},
-		"pause":                   {drained: "a", wish: pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}},
+		"strict":                  {drained: "a", request: strict, want: refused},
+		"strict after the reboot": {drained: "a", request: strict, rebooted: true},
+		"strict, drained spare":   {drained: "c", request: strict},
+		"already strict":          {drained: "a", request: strict, strict: true},
+		"switchover to it":        {drained: "a", request: pair.SwitchoverRequest{}, rebooted: true, want: refused},
+		"switchover from it":      {drained: "b", request: pair.SwitchoverRequest{}, strict: true},
+		"restart":                 {drained: "a", request: pair.RestartRequest{}, want: refused},
+		"restart in place":        {drained: "a", request: pair.RestartRequest{Interrupt: true}},
+		"restart of the replica":  {drained: "c", request: pair.RestartRequest{Replica: "c"}},
+		"exchange to it":          {drained: "c", request: pair.ExchangeRequest{Host: "c"}, want: refused},
+		"exchange from it":        {drained: "a", request: pair.ExchangeRequest{Host: "c"}, strict: true},
+		"drill":                   {drained: "b", request: pair.DrillRequest{}, want: refused},
+		"forced failover":         {drained: "a", request: pair.ForcedFailoverRequest{}},
+		"pause":                   {drained: "a", request: pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}},
 	} {
 		p, v := newPair(t, "sales"), newView(c.drained)
 		if p.Record.Policy.Strict = c.strict; c.rebooted {
 			v.Campaigns[0].Outcome.Boots, v.Boot = "boot", func(pair.HostID) uint32 { return 6 }
 		}
-		wantReason(t, name, Admit(v, *p, Request{Wish: c.wish}).Refusal(), c.want)
+		wantReason(t, name, Admit(v, *p, Request{Request: c.request}).Refusal(), c.want)
 	}
 	spec := pair.Create{Members: newRecord().Members, Primary: "a", Mode: pair.ModeAutomatic, Policy: pair.DefaultPolicy()}
 	wantReason(t, "new primary", AdmitCreate(newView("a"), spec), refused)
@@ -92,7 +92,7 @@ func TestDrainStaysSafe(t *testing.T) {
 
 // TestAwaitedMirrorNeedsNoRepair: a new leader has no report of a healthy mirror either.
 func TestAwaitedMirrorNeedsNoRepair(t *testing.T) {
-	p, exchange := newPair(t, "sales"), Request{Wish: pair.ExchangeRequest{Host: "c"}}
+	p, exchange := newPair(t, "sales"), Request{Request: pair.ExchangeRequest{Host: "c"}}
 	p.Watch = pair.NewWatch(p.Record, 0, 0)
 	v := newView("c")
 	wantReason(t, "awaited", Admit(v, *p, exchange).Refusal(), campaign.ReasonDrained)

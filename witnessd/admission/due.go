@@ -61,13 +61,13 @@ func Due(v View, s Schedule, pairs []*campaign.Pair) (next Schedule, acts []camp
 	next.refused = map[pair.ID]pair.Reason{}
 	for _, p := range pairs {
 		r := &p.Record
-		for i, wish := range dueRequests(r, v.Wall) {
-			_, drill := wish.(pair.DrillRequest)
+		for i, request := range dueRequests(r, v.Wall) {
+			_, drill := request.(pair.DrillRequest)
 			if !drill && failbacks == maxFailbacks {
 				break
 			}
 			v.Drilled = slices.Values(drilled)
-			if bad := cmp.Or(checkCampaigns(r), v.checkAutomatic(p, wish)); bad != nil {
+			if bad := cmp.Or(checkCampaigns(r), v.checkAutomatic(p, request)); bad != nil {
 				if i == 0 && s.refused[r.ID] != bad.Reason {
 					news = append(news, Obstacle{r.Name, drill, bad})
 				}
@@ -79,7 +79,7 @@ func Due(v View, s Schedule, pairs []*campaign.Pair) (next Schedule, acts []camp
 			} else {
 				failbacks++
 			}
-			acts = append(acts, next.submitWhenCurrent(p, wish, v.Now))
+			acts = append(acts, next.submitWhenCurrent(p, request, v.Now))
 			break
 		}
 	}
@@ -89,16 +89,16 @@ func Due(v View, s Schedule, pairs []*campaign.Pair) (next Schedule, acts []camp
 	return next, acts, news
 }
 
-func (v *View) checkAutomatic(p *campaign.Pair, wish pair.AdminRequest) *pair.Refusal {
-	if bad := Admit(*v, *p, Request{Wish: wish, Automatic: true}).Refusal(); bad != nil {
+func (v *View) checkAutomatic(p *campaign.Pair, request pair.AdminRequest) *pair.Refusal {
+	if bad := Admit(*v, *p, Request{Request: request, Automatic: true}).Refusal(); bad != nil {
 		return bad
 	}
-	return pair.CheckRequest(p.Record, p.Watch, wish, v.Now)
+	return pair.CheckRequest(p.Record, p.Watch, request, v.Now)
 }
 
-func (s *Schedule) submitWhenCurrent(p *campaign.Pair, wish pair.AdminRequest, now pair.Instant) campaign.Action {
-	if p.Watch.ReportsCurrentFor(p.Record, wish, now) {
-		return campaign.Submit{Pair: p.Record.ID, Wish: wish}
+func (s *Schedule) submitWhenCurrent(p *campaign.Pair, request pair.AdminRequest, now pair.Instant) campaign.Action {
+	if p.Watch.ReportsCurrentFor(p.Record, request, now) {
+		return campaign.Submit{Pair: p.Record.ID, Request: request}
 	}
 	s.Next = now.Add(refreshInterval)
 	s.refreshing = append(s.refreshing, p.Record.ID)

@@ -11,7 +11,7 @@ import "github.com/witnessd/witnessd/witnessd/pair"
 //  4. other changes, then other heartbeats
 //
 // A change needs a slot, and the queue is asked for one before the pair decides, so no decision is ever undone.
-// Heartbeats need no slot. The package is pure, so the arbiter and the simulation run the same code.
+// Heartbeats need no slot. The package is pure, so the leader and the simulation run the same code.
 //
 // Leases precede exposures, because a stopped primary is worse than waiting commits. Mass failovers are queued, or new
 // primaries would lose their first lease to the load. The price is that a new leader waits one lease before it decides

@@ -81,8 +81,8 @@ func (s *SickHosts) Scan(v View, pairs []*campaign.Pair) (acts []campaign.Action
 		if s.CheckLeave(v, p) != nil {
 			continue
 		}
-		if wish := leaveRequest(p, v.Now); p.Watch.ReportsCurrentFor(p.Record, wish, v.Now) {
-			acts = append(acts, campaign.Submit{Pair: p.Record.ID, Wish: wish})
+		if request := leaveRequest(p, v.Now); p.Watch.ReportsCurrentFor(p.Record, request, v.Now) {
+			acts = append(acts, campaign.Submit{Pair: p.Record.ID, Request: request})
 		} else {
 			s.Next = v.Now.Add(refreshInterval)
 			acts = append(acts, campaign.Refresh{Pair: p.Record.ID})
@@ -94,14 +94,14 @@ func (s *SickHosts) Scan(v View, pairs []*campaign.Pair) (acts []campaign.Action
 // CheckLeave returns why the witness does not leave a sick primary now, or nil if it does.
 func (s *SickHosts) CheckLeave(v View, p *campaign.Pair) *pair.Refusal {
 	r := &p.Record
-	wish := leaveRequest(p, v.Now)
+	request := leaveRequest(p, v.Now)
 	bad := cmp.Or(checkIdle(r), checkNotStrict(r), checkNotLeftRecently(r, v.Wall), s.checkNotMany(&v, p))
 	if bad != nil { // these spare the costlier checks when a storage system fails under thousands of pairs
 		return bad
 	}
 	return cmp.Or(
-		v.indexCampaigns()(r), Admit(v, *p, Request{Wish: wish, Automatic: true}).Refusal(),
-		pair.CheckRequest(*r, p.Watch, wish, v.Now), checkMirrorIsWell(p, v.Now),
+		v.indexCampaigns()(r), Admit(v, *p, Request{Request: request, Automatic: true}).Refusal(),
+		pair.CheckRequest(*r, p.Watch, request, v.Now), checkMirrorIsWell(p, v.Now),
 	)
 }
 

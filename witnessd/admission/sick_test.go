@@ -158,12 +158,12 @@ func TestUnattendedWorkAvoidsASickHost(t *testing.T) {
 		req  Request
 		want pair.Reason
 	}{
-		"failback":           {Request{Wish: pair.SwitchoverRequest{}, Automatic: true}, pair.ReasonHostSick},
-		"drill":              {Request{Wish: pair.DrillRequest{}}, pair.ReasonHostSick},
-		"rolling restart":    {Request{Wish: pair.RestartRequest{}, Campaign: rolling}, pair.ReasonHostSick},
-		"rolling switchover": {Request{Wish: pair.SwitchoverRequest{}, Campaign: rolling}, pair.ReasonHostSick},
-		"operator":           {Request{Wish: pair.SwitchoverRequest{}}, ""},
-		"forced failover":    {Request{Wish: pair.ForcedFailoverRequest{}, Campaign: rolling}, ""},
+		"failback":           {Request{Request: pair.SwitchoverRequest{}, Automatic: true}, pair.ReasonHostSick},
+		"drill":              {Request{Request: pair.DrillRequest{}}, pair.ReasonHostSick},
+		"rolling restart":    {Request{Request: pair.RestartRequest{}, Campaign: rolling}, pair.ReasonHostSick},
+		"rolling switchover": {Request{Request: pair.SwitchoverRequest{}, Campaign: rolling}, pair.ReasonHostSick},
+		"operator":           {Request{Request: pair.SwitchoverRequest{}}, ""},
+		"forced failover":    {Request{Request: pair.ForcedFailoverRequest{}, Campaign: rolling}, ""},
 	} {
 		p := newPair(t, "sales")
 		p.Watch.Seen[0].Report.Health.State = hosthealth.Sick

@@ -63,8 +63,8 @@ type Step struct {
 	Detail string      // explanation for display
 	// Epoch is the epoch in which the campaign expects the pair: for a site failover that of the plan, and otherwise
 	// the one between two procedures of the same step.
-	Epoch protocol.Epoch
-	Toll  *pair.Toll // of a site failover's promotion
+	Epoch  protocol.Epoch
+	Impact *pair.Impact // of a site failover's promotion
 	// Replica is set if the step restarts only the replica on Host. Its failure is only a warning.
 	Replica bool
 }

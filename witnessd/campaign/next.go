@@ -70,8 +70,8 @@ type Action interface{ isAction() }
 
 // Submit sends an operator's request to a pair.
 type Submit struct {
-	Pair pair.ID
-	Wish pair.AdminRequest
+	Pair    pair.ID
+	Request pair.AdminRequest
 }
 
 // Refresh asks a pair for recent reports of its hosts.

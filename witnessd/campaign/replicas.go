@@ -28,7 +28,7 @@ func (c Campaign) restartReplica(p Pair, step Step, now pair.Instant) Action {
 	if bad := c.checkRequest(p, request, now); bad != nil {
 		return Move{step.withRefusal(Failed, bad)}
 	}
-	return Submit{Pair: step.Pair, Wish: request}
+	return Submit{Pair: step.Pair, Request: request}
 }
 
 // mayReturn reports whether an undrain moves a pair's primary back to a host. A spare may have replaced that host as

@@ -58,7 +58,7 @@ func TestDrainOfAStrictPair(t *testing.T) {
 	if do := f.c.Remedy(f.c.Steps[1], p.Record); !strings.HasPrefix(do, "run witnessctl pair replace-mirror p0 --host c") {
 		t.Errorf("the remedy for a drained mirror is %q", do)
 	}
-	f.stepPair(p, pair.AdminCall{Wish: pair.ExchangeRequest{Host: "c"}})
+	f.stepPair(p, pair.AdminCall{Request: pair.ExchangeRequest{Host: "c"}})
 	f.startCampaign(campaign.Drain, "a")
 	f.wantOutcome("")
 	f.startCampaign(campaign.Undrain, "a")

@@ -39,7 +39,7 @@ func submitWhenCurrent(p Pair, request pair.AdminRequest, now pair.Instant) Acti
 	if !p.Watch.ReportsCurrentFor(p.Record, request, now) {
 		return Refresh{Pair: p.Record.ID}
 	}
-	return Submit{Pair: p.Record.ID, Wish: request}
+	return Submit{Pair: p.Record.ID, Request: request}
 }
 
 // checkRequest returns why a step's request would be refused now, or nil. Every [Submit] has passed it.
@@ -47,7 +47,7 @@ func (c Campaign) checkRequest(p Pair, request pair.AdminRequest, now pair.Insta
 	if bad := p.Admit(c, p, request); bad != nil {
 		return bad
 	}
-	_, acts := pair.Step(p.Record, p.Watch, pair.AdminCall{Wish: request}, now)
+	_, acts := pair.Step(p.Record, p.Watch, pair.AdminCall{Request: request}, now)
 	for _, a := range acts {
 		if reply, ok := a.(pair.Reply); ok && reply.Refusal != nil {
 			return reply.Refusal

@@ -70,7 +70,7 @@ func (c Campaign) advancePromotion(p Pair, step Step, waited time.Duration, now 
 	}
 	switch request, bad := c.planPromotion(p, now); {
 	case bad == nil:
-		return Submit{Pair: r.ID, Wish: request}
+		return Submit{Pair: r.ID, Request: request}
 	case late && r.Procedure == nil, bad.Reason == pair.ReasonNoSpare && c.isSiteOff(r, r.Mirror):
 		return Move{step.withRefusal(Failed, bad)}
 	case !p.Watch.ReportsCurrent(r, now):
@@ -171,7 +171,7 @@ const strictAloneText = "the pair is strict, so commits wait until it has a mirr
 // followPromotion adds the loss to a step whose replica was promoted, even if the procedure failed afterwards.
 func (c Campaign) followPromotion(step Step, procedure string, r pair.Record) Step {
 	if r.Cost != nil && r.Cost.Procedure == procedure {
-		step.Toll = new(r.Cost.Toll)
+		step.Impact = new(r.Cost.Impact)
 	}
 	if step.State == Done && r.Policy.Strict && c.isSiteOff(r, r.Mirror) {
 		step.State = Failed
@@ -191,7 +191,7 @@ func (c Campaign) previewPromotion(p Pair, step Step, now pair.Instant) (Step, *
 	}
 	plan := pair.PlanReplicaPromotion(r, p.Watch, step.Host, now)
 	if bad == nil || bad.Reason == pair.ReasonPrimaryHeard { // a rehearsal, while the site is up
-		step.Toll = &plan.Toll
+		step.Impact = &plan.Impact
 	}
 	if r.Policy.Strict && c.isSiteOff(r, plan.Mirror) {
 		step.Detail = strictAloneText
@@ -210,9 +210,9 @@ func (c Campaign) summarizeFailover(s FleetView) Outcome {
 		if step.State == Failed {
 			failed = append(failed, step)
 		}
-		if step.Toll != nil {
+		if step.Impact != nil {
 			promoted = promoted + 1
-			worst = max(worst, step.Toll.Loss)
+			worst = max(worst, step.Impact.Loss)
 		} else if step.State == Done {
 			moved++
 		}

@@ -22,8 +22,8 @@ func TestSiteFailoverPromotesTheFurthestReplicasAtOnce(t *testing.T) {
 	f.loseHosts("ab")
 	f.startCampaign(campaign.SiteFailover, "ab")
 	shown, bad := f.c.Preview(f.pairs[1], f.c.Steps[1], f.now)
-	if bad != nil || shown.Host != "t" || shown.Toll.Log != 100 || shown.Toll.Loss != 2*time.Second {
-		t.Fatalf("the dry run shows %+v, %+v, %v", shown, shown.Toll, bad)
+	if bad != nil || shown.Host != "t" || shown.Impact.Log != 100 || shown.Impact.Loss != 2*time.Second {
+		t.Fatalf("the dry run shows %+v, %+v, %v", shown, shown.Impact, bad)
 	}
 	f.runRound()
 	f.wantStarted("promote t, promote t")
@@ -32,7 +32,7 @@ func TestSiteFailoverPromotesTheFurthestReplicasAtOnce(t *testing.T) {
 		t.Errorf("it took %v", took)
 	}
 	f.wantRoles("ab", "ts", "ts", "st")
-	if step := f.c.Steps[1]; step.Host != "t" || step.Toll.Log != 100 {
+	if step := f.c.Steps[1]; step.Host != "t" || step.Impact.Log != 100 {
 		t.Errorf("the step is %+v", step)
 	}
 }

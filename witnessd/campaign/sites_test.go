@@ -149,7 +149,7 @@ func (f *sites) runRound() {
 	for _, act := range acts {
 		switch a := act.(type) {
 		case campaign.Submit:
-			f.stepPair(byID[a.Pair], pair.AdminCall{Wish: a.Wish})
+			f.stepPair(byID[a.Pair], pair.AdminCall{Request: a.Request})
 		case campaign.Move:
 			if f.c = f.c.Move(a.Step); a.Step.State == campaign.Begun {
 				f.started = append(f.started, "run "+string(a.Step.Host))

@@ -18,8 +18,8 @@ type AdminRequest struct {
 	Revision protocol.Revision
 	Epoch    protocol.Epoch
 	// Limits are the caller's labels. The request may affect only pairs that have all of them.
-	Limits []string
-	Wish   pair.AdminRequest
+	Limits  []string
+	Request pair.AdminRequest
 }
 
 // Reply is the result of an admin request.
@@ -114,7 +114,7 @@ func (t *Term) handleAdminRequest(call *adminCall, a AdminRequest) {
 		return
 	}
 	call.basedOn = ps.record.Revision
-	if !ps.watch.ReportsCurrentFor(*ps.record, a.Wish, t.now) && !t.refreshReports(ps) {
+	if !ps.watch.ReportsCurrentFor(*ps.record, a.Request, t.now) && !t.refreshReports(ps) {
 		call.sendReply(Reply{}, errReportsPending)
 		return
 	}
@@ -123,7 +123,7 @@ func (t *Term) handleAdminRequest(call *adminCall, a AdminRequest) {
 	} else {
 		t.lastToken++
 		call.token, ps.currentCall = t.lastToken, call
-		t.submitRequest(ps, pair.AdminCall{Token: call.token, Revision: a.Revision, Epoch: a.Epoch, Wish: a.Wish})
+		t.submitRequest(ps, pair.AdminCall{Token: call.token, Revision: a.Revision, Epoch: a.Epoch, Request: a.Request})
 		ps.currentCall = nil
 	}
 	if !ps.watch.Pending.Active {
@@ -134,40 +134,40 @@ func (t *Term) handleAdminRequest(call *adminCall, a AdminRequest) {
 // admitRequest completes an operator's request, and applies the rules beyond its pair.
 func (t *Term) admitRequest(ps *pairState, a *AdminRequest) *pair.Refusal {
 	v := t.observeFleet(a.Limits)
-	if !v.Access.CoversRequest(*ps.record, a.Wish) { // the host was removed after the caller's rights were checked
+	if !v.Access.CoversRequest(*ps.record, a.Request) { // the host was removed after the caller's rights were checked
 		return &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "see witnessctl pair show " + ps.record.Name,
 			Detail: "only an admin without labels can add a host to a pair"}
 	}
 	if bad := t.prepareRequest(ps, a); bad != nil {
 		return bad
 	}
-	return admission.Admit(v, ps.observe(), admission.Request{Wish: a.Wish}).Refusal()
+	return admission.Admit(v, ps.observe(), admission.Request{Request: a.Request}).Refusal()
 }
 
 // prepareRequest adds what only the leader knows to a request, and reserves the instance that it would add.
 func (t *Term) prepareRequest(ps *pairState, a *AdminRequest) (bad *pair.Refusal) {
-	switch wish := a.Wish.(type) {
+	switch request := a.Request.(type) {
 	case pair.ForcedFailoverRequest:
-		wish.Limits = a.Limits
+		request.Limits = a.Limits
 		if t.Fence != nil {
-			wish.Spared = t.fenceDenialReason(ps.record.Primary, a.Limits)
-			wish.CanFence = wish.Spared == ""
+			request.Spared = t.fenceDenialReason(ps.record.Primary, a.Limits)
+			request.CanFence = request.Spared == ""
 		}
-		a.Wish = wish
+		a.Request = request
 	case pair.AddReplicaRequest:
-		a.Wish, bad = t.prepareReplica(ps, wish)
+		a.Request, bad = t.prepareReplica(ps, request)
 		return bad
 	case pair.PromoteReplicaRequest:
-		a.Wish = t.preparePromotion(ps, wish, a.Limits)
+		a.Request = t.preparePromotion(ps, request, a.Limits)
 	case pair.CommandRequest:
-		if b, ok := wish.Body.(pair.ReplaceMirror); ok {
+		if b, ok := request.Body.(pair.ReplaceMirror); ok {
 			if known, _ := ps.record.Host(b.Member.Host); ps.record.Replicas != nil {
 				b.Member.Instance = cmp.Or(b.Member.Instance, known.Instance) // a repeated exchange must not pick another
 			}
 			if bad := t.chooseInstance(&b.Member); bad != nil {
 				return bad
 			}
-			a.Wish = pair.CommandRequest{Body: b}
+			a.Request = pair.CommandRequest{Body: b}
 			return t.claimInstance(ps, b.Member)
 		}
 	}

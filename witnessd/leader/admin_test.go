@@ -64,20 +64,20 @@ func TestAsk(t *testing.T) {
 		ctx := t.Context()
 		r := c.readPair(o, "sales").Record
 		ask := func(revision protocol.Revision, epoch protocol.Epoch, adminRequest pair.AdminRequest) error {
-			_, err := o.Ask(ctx, leader.AdminRequest{Pair: "sales", Revision: revision, Epoch: epoch, Wish: adminRequest})
+			_, err := o.Ask(ctx, leader.AdminRequest{Pair: "sales", Revision: revision, Epoch: epoch, Request: adminRequest})
 			return err
 		}
 		pause := pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual, Pause: pair.Pause{By: "me"}}}
 		wantRefusal(t, ask(r.Revision+1, 0, pause), pair.ReasonStaleRevision)
 		wantRefusal(t, ask(0, r.Epoch+1, pause), pair.ReasonStaleEpoch)
-		if _, err := o.Ask(ctx, leader.AdminRequest{Pair: "nosuch", Wish: pause}); !errors.Is(err, leader.ErrUnknownPair) {
+		if _, err := o.Ask(ctx, leader.AdminRequest{Pair: "nosuch", Request: pause}); !errors.Is(err, leader.ErrUnknownPair) {
 			t.Errorf("unknown pair: %v", err)
 		}
-		reply, err := o.Ask(ctx, leader.AdminRequest{Pair: string(r.ID), Revision: r.Revision, Epoch: r.Epoch, Wish: pause})
+		reply, err := o.Ask(ctx, leader.AdminRequest{Pair: string(r.ID), Revision: r.Revision, Epoch: r.Epoch, Request: pause})
 		if got := reply.Live.Record; err != nil || got.Mode != pair.ModeManual || got.Right != pair.RightSole {
 			t.Errorf("pause: %v, %v %v", err, got.Mode, got.Right)
 		}
-		reply, err = o.Ask(ctx, leader.AdminRequest{Pair: "sales", Wish: pair.SwitchoverRequest{By: "me"}})
+		reply, err = o.Ask(ctx, leader.AdminRequest{Pair: "sales", Request: pair.SwitchoverRequest{By: "me"}})
 		if err != nil || reply.Procedure == "" || reply.Live.Record.Procedure.Started == 0 {
 			t.Fatalf("switchover: %+v, %v", reply, err)
 		}
@@ -106,7 +106,7 @@ func TestAskGivenUp(t *testing.T) {
 		c.log.set(func() { c.log.held = true })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := o.Ask(ctx, leader.AdminRequest{Pair: "sales", Wish: pair.RemoveRequest{HostOff: "a"}})
+		_, err := o.Ask(ctx, leader.AdminRequest{Pair: "sales", Request: pair.RemoveRequest{HostOff: "a"}})
 		wantRefusal(t, err, leader.ReasonGivenUp)
 		runAndSettle(func() { c.log.set(func() { c.log.held = false }) })
 		if r := c.readPair(o, "sales").Record; r.Procedure != nil || r.Stage != pair.StageReady {
@@ -121,7 +121,7 @@ func TestAskWhenTheTermEnds(t *testing.T) {
 		c.log.set(func() { c.log.held = true })
 		errs := make(chan error, 2)
 		go func() {
-			_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: pair.RemoveRequest{}})
+			_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Request: pair.RemoveRequest{}})
 			errs <- err
 		}()
 		synctest.Wait()
@@ -140,7 +140,7 @@ func TestAskWhenTheTermEnds(t *testing.T) {
 		if err := <-errs; !errors.Is(err, leader.ErrOutcomeUnknown) {
 			t.Errorf("proposal on its way: %v, want %v", err, leader.ErrOutcomeUnknown)
 		}
-		if _, err := o.Look(t.Context(), ""); !errors.Is(err, leader.ErrNotLeading) {
+		if _, err := o.ReadPairs(t.Context(), ""); !errors.Is(err, leader.ErrNotLeading) {
 			t.Errorf("read in a term that has ended: %v", err)
 		}
 	})
@@ -169,7 +169,7 @@ func TestFencing(t *testing.T) {
 				time.Sleep(4 * time.Second) // a stops reporting while its right is sole
 				runAndSettle(func() { b.sendHeartbeat(nil) })
 				_, err := o.Ask(t.Context(), leader.AdminRequest{
-					Pair: "sales", Epoch: 1, Wish: pair.ForcedFailoverRequest{AcceptLoss: true, By: "me"},
+					Pair: "sales", Epoch: 1, Request: pair.ForcedFailoverRequest{AcceptLoss: true, By: "me"},
 				})
 				if err != nil {
 					t.Fatal(err)
@@ -197,7 +197,7 @@ func TestInstanceChosen(t *testing.T) {
 			a.sequence++
 			hb := leader.Heartbeat{Sequence: a.sequence}
 			for _, name := range names {
-				hb.Reports = append(hb.Reports, leader.Report{Said: pair.Report{Member: pair.Member{Host: "a", Instance: name}}})
+				hb.Reports = append(hb.Reports, leader.Report{State: pair.Report{Member: pair.Member{Host: "a", Instance: name}}})
 			}
 			runAndSettle(func() { a.session.Heartbeat(hb) })
 		}
@@ -236,18 +236,18 @@ func TestInstanceOfOnePair(t *testing.T) {
 		c, o, _, _ := newArmedPair(t)
 		ctx := t.Context()
 		replace := pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}}
-		_, err := o.Ask(ctx, leader.AdminRequest{Pair: "sales", Wish: replace})
+		_, err := o.Ask(ctx, leader.AdminRequest{Pair: "sales", Request: replace})
 		wantRefusal(t, err, pair.ReasonRightSole)
-		_, err = o.Ask(ctx, leader.AdminRequest{Pair: "sales", Revision: 99, Wish: replace})
+		_, err = o.Ask(ctx, leader.AdminRequest{Pair: "sales", Revision: 99, Request: replace})
 		wantRefusal(t, err, pair.ReasonStaleRevision)
-		_, err = o.Ask(ctx, leader.AdminRequest{Pair: "sales", Wish: pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}})
+		_, err = o.Ask(ctx, leader.AdminRequest{Pair: "sales", Request: pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		c.log.set(func() { c.log.delay = time.Second })
 		done := make(chan error)
 		go func() {
-			_, err := o.Ask(ctx, leader.AdminRequest{Pair: "sales", Wish: replace})
+			_, err := o.Ask(ctx, leader.AdminRequest{Pair: "sales", Request: replace})
 			done <- err
 		}()
 		time.Sleep(100 * time.Millisecond)

@@ -45,7 +45,7 @@ func TestFormingRecordSupersedesNoHost(t *testing.T) {
 		c.createPair(o)
 		b := c.newAgent(o, "b", "id-b", "1")
 		b.id = c.readPair(o, "sales").Record.ID
-		if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: pair.RemoveRequest{By: "me"}}); err != nil {
+		if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Request: pair.RemoveRequest{By: "me"}}); err != nil {
 			t.Fatal(err)
 		}
 		runAndSettle(func() { b.sendHeartbeat(func(r *pair.Report) { r.Epoch, r.EpochPrimary, r.Serving = 2, "b", true }) })

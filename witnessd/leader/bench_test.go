@@ -56,7 +56,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 			Member: pair.Member{Host: host, Instance: "db"},
 			Engine: pair.Engine{SystemID: "7", Promotable: true, Following: true}}
 		beats[i] = leader.Heartbeat{TermHeard: 1,
-			Reports: []leader.Report{{Pair: pair.ID(fmt.Sprintf("%08d", i/2)), Said: pairReport}}}
+			Reports: []leader.Report{{Pair: pair.ID(fmt.Sprintf("%08d", i/2)), State: pairReport}}}
 	}
 	b.ReportAllocs()
 	sent := int64(0)

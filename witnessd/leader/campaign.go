@@ -59,7 +59,7 @@ func (t *Term) runCampaignAction(c campaign.Campaign, act campaign.Action) {
 	switch a := act.(type) {
 	case campaign.Submit:
 		if ps := t.pairs[a.Pair]; ps != nil {
-			t.submitRequest(ps, pair.AdminCall{Wish: a.Wish})
+			t.submitRequest(ps, pair.AdminCall{Request: a.Request})
 		}
 		if c.Kind == campaign.SiteFailover { // more pairs may be waiting for the next round, and their clients with them
 			t.campaigns.nextCheck = min(t.campaigns.nextCheck, t.now+campaignInterval)
@@ -82,7 +82,7 @@ func (t *Term) runCampaignAction(c campaign.Campaign, act campaign.Action) {
 		}
 		t.proposeCampaignEntry(c, ledger.EncodeEndCampaign(c.ID, a.Outcome, a.Left))
 	default:
-		panic(fmt.Sprintf("arbiter: unknown action %T", act))
+		panic(fmt.Sprintf("leader: unknown action %T", act))
 	}
 }
 

@@ -77,7 +77,7 @@ func TestDrainedHostIsLeftAlone(t *testing.T) {
 		c.startCampaign(campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{"b"}})
 		runAndSettle(func() { a.sendHeartbeat(func(r *pair.Report) { r.AskLease = true }); b.sendHeartbeat(nil) })
 		for _, adminRequest := range []pair.AdminRequest{pair.SwitchoverRequest{By: "me"}, pair.RestartRequest{By: "me"}} {
-			_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: adminRequest})
+			_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Request: adminRequest})
 			wantRefusal(t, err, campaign.ReasonDrained)
 		}
 		for range 12 { // a is silent

@@ -19,7 +19,7 @@ func (t *Term) chooseInstance(m *pair.Member) *pair.Refusal {
 	var free []string
 	if h := t.hosts[m.Host]; h != nil {
 		for _, r := range h.lastReports {
-			if name := r.Said.Member.Instance; t.claims[instanceKey{m.Host, name}] == "" {
+			if name := r.State.Member.Instance; t.claims[instanceKey{m.Host, name}] == "" {
 				free = append(free, name)
 			}
 		}

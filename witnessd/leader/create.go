@@ -64,7 +64,7 @@ func (t *Term) handleCreate(call *adminCall, spec pair.Create) {
 func (t *Term) withPlaces(spec pair.Create) pair.Create {
 	for i, m := range spec.Members {
 		if h := t.hosts[m.Host]; h != nil && len(h.lastReports) > 0 {
-			spec.Members[i].Place = h.lastReports[0].Said.Member.Place
+			spec.Members[i].Place = h.lastReports[0].State.Member.Place
 		}
 	}
 	return spec

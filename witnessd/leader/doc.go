@@ -1,5 +1,5 @@
 // Package leader runs the leader's side of the protocol. Give it a replicated log and a clock, and call
-// [Arbiter.Serve] for each term that this node leads. The [Term] receives heartbeats from each agent's [Session]
+// [Runner.Serve] for each term that this node leads. The [Term] receives heartbeats from each agent's [Session]
 // and admin requests, passes them to package pair, and executes the resulting actions: answers, proposals, nudges
 // and fencing.
 //

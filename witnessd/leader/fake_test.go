@@ -17,9 +17,9 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// testLeader is an arbiter with a fake log, in the virtual time of a synctest bubble.
+// testLeader is a leader with a fake log, in the virtual time of a synctest bubble.
 type testLeader struct {
-	*leader.Arbiter
+	*leader.Runner
 	t      *testing.T
 	log    *fakeLog
 	ledger *ledger.Ledger
@@ -56,7 +56,7 @@ func newLeaderWith(t *testing.T, changesAtOnce int) *testLeader {
 		Fence:    func(ctx context.Context, h pair.HostID, p pair.Procedure) error { return c.fence(ctx, h, p) },
 		Observer: &c.tally,
 	}
-	c.Arbiter = leader.New(options)
+	c.Runner = leader.New(options)
 	t.Cleanup(func() { c.endTerm(); c.log.stop() })
 	return c
 }
@@ -112,7 +112,7 @@ func pairSpec(name string, a, b pair.HostID) pair.Create {
 
 func (c *testLeader) readPair(o *leader.Term, name string) leader.PairSnapshot {
 	c.t.Helper()
-	all, err := o.Look(c.t.Context(), name)
+	all, err := o.ReadPairs(c.t.Context(), name)
 	if err != nil || len(all) != 1 {
 		c.t.Fatalf("read %s: %d pairs, %v", name, len(all), err)
 	}
@@ -331,7 +331,7 @@ func (a *agent) sendHeartbeat(change func(*pair.Report)) bool {
 	}
 	a.sequence++
 	hb := leader.Heartbeat{
-		Sequence: a.sequence, TermHeard: a.term, Reports: []leader.Report{{Pair: a.id, Said: a.pairReport, Program: a.program}},
+		Sequence: a.sequence, TermHeard: a.term, Reports: []leader.Report{{Pair: a.id, State: a.pairReport, Program: a.program}},
 		ReportInterval: a.interval,
 	}
 	a.mu.Unlock()

@@ -73,7 +73,7 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 				}
 				runAndSettle(func() { b.sendHeartbeat(nil) })
 				_, err = o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Epoch: 1, Limits: tt.limits,
-					Wish: pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: tt.off, By: "me"}})
+					Request: pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: tt.off, By: "me"}})
 				if (err != nil) != tt.refused {
 					t.Fatalf("refused %t, want %t: %v", err != nil, tt.refused, err)
 				}

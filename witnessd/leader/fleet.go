@@ -115,7 +115,7 @@ func (t *Term) submitRequest(ps *pairState, call pair.AdminCall) {
 	before := ps.proposal
 	t.stepPair(ps, call)
 	if ps.proposal != before {
-		_, ps.startsDrill = call.Wish.(pair.DrillRequest)
+		_, ps.startsDrill = call.Request.(pair.DrillRequest)
 	}
 }
 

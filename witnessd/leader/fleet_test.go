@@ -21,9 +21,9 @@ func (c *testLeader) changeLeader(agents ...*agent) {
 	}
 }
 
-func (c *testLeader) askSales(wish pair.AdminRequest) error {
+func (c *testLeader) askSales(request pair.AdminRequest) error {
 	o, _ := c.Term()
-	_, err := o.Ask(c.t.Context(), leader.AdminRequest{Pair: "sales", Wish: wish})
+	_, err := o.Ask(c.t.Context(), leader.AdminRequest{Pair: "sales", Request: request})
 	return err
 }
 

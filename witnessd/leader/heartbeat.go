@@ -209,7 +209,7 @@ func (t *Term) applyUnlistedReport(b *receivedHeartbeat, i int) {
 // mayBeForgotten is [pair.MayBeForgotten] for the pair that a report names.
 func (t *Term) mayBeForgotten(r *Report) bool {
 	ps := t.pairs[r.Pair]
-	return ps != nil && pair.MayBeForgotten(ps.record, &ps.watch, &r.Said)
+	return ps != nil && pair.MayBeForgotten(ps.record, &ps.watch, &r.State)
 }
 
 // findPair returns the pair that a report names, or else the pair that owns its instance.
@@ -220,7 +220,7 @@ func (h *host) findPair(id pair.HostID, r *Report) *pairState {
 		}
 	}
 	for _, ps := range h.pairs {
-		if m, ok := ps.record.Host(id); ok && m.Instance == r.Said.Member.Instance {
+		if m, ok := ps.record.Host(id); ok && m.Instance == r.State.Member.Instance {
 			return ps
 		}
 	}
@@ -230,7 +230,7 @@ func (h *host) findPair(id pair.HostID, r *Report) *pairState {
 // reportForPair returns the heartbeat's i-th report for a pair, with the session's fields filled in. State that belongs
 // to another pair is dropped; it only shows that the instance may not be free (rule R16).
 func reportForPair(b *receivedHeartbeat, i int, id pair.ID) pair.Report {
-	report := b.Reports[i].Said
+	report := b.Reports[i].State
 	if of := b.Reports[i].Pair; of != "" && of != id {
 		report = pair.Report{OtherRight: true, Complaint: report.Complaint, FenceLevel: report.FenceLevel,
 			FenceNote: report.FenceNote, Watchdog: report.Watchdog, Member: report.Member, Engine: report.Engine,

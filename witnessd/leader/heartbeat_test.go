@@ -205,7 +205,7 @@ func TestReadsShareSnapshot(t *testing.T) {
 		c.log.set(func() { c.log.held = true })
 		answers := make(chan []leader.PairSnapshot, 3)
 		readAll := func() {
-			all, err := o.Look(t.Context(), "")
+			all, err := o.ReadPairs(t.Context(), "")
 			if err != nil {
 				t.Error(err)
 			}

@@ -13,7 +13,7 @@ import (
 func (a *agent) sendHooks(id pair.ID, hooks ...pair.Hook) {
 	a.sequence++
 	a.session.Heartbeat(leader.Heartbeat{Sequence: a.sequence, TermHeard: a.term,
-		Reports: []leader.Report{{Pair: id, Said: a.pairReport, Hooks: hooks}}})
+		Reports: []leader.Report{{Pair: id, State: a.pairReport, Hooks: hooks}}})
 }
 
 func (a *agent) hooksRecorded() uint64 {

@@ -137,7 +137,7 @@ func (t *Term) applyChange(c *ledger.Change) {
 		if c.After.Revision <= ps.record.Revision {
 			return // already included in the records that the term loaded
 		}
-		panic(fmt.Sprintf("arbiter: pair %s goes from revision %v to %v, the term holds %v",
+		panic(fmt.Sprintf("leader: pair %s goes from revision %v to %v, the term holds %v",
 			c.After.Name, c.Before.Revision, c.After.Revision, ps.record.Revision))
 	default:
 		t.unindexHosts(ps, *ps.record)
@@ -210,7 +210,7 @@ func (t *Term) stepPair(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		case pair.RunFence:
 			t.startFence(ps, a)
 		default:
-			panic(fmt.Sprintf("arbiter: unknown action %T", action))
+			panic(fmt.Sprintf("leader: unknown action %T", action))
 		}
 	}
 	switch ev.(type) {

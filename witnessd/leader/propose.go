@@ -34,8 +34,8 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		b.Drill.Started = c.At
 		c.Body = b
 	case pair.Note:
-		if b.Toll != nil && !t.Ledger.SupportsDiscard() {
-			b.Toll = omitDiscarded(*b.Toll)
+		if b.Impact != nil && !t.Ledger.SupportsDiscard() {
+			b.Impact = omitDiscarded(*b.Impact)
 		}
 		c.Body = b
 	case pair.Promote:
@@ -46,10 +46,10 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 			b = nameDiscardedInCause(b)
 		}
 		if ps.record.MeasuredByDrill() { // the drill records what it measures, and the last real cost stays
-			b.Toll = nil
+			b.Impact = nil
 		}
-		if b.Toll != nil && !t.Ledger.SupportsDiscard() {
-			b.Toll = omitDiscarded(*b.Toll)
+		if b.Impact != nil && !t.Ledger.SupportsDiscard() {
+			b.Impact = omitDiscarded(*b.Impact)
 		}
 		c.Body = b
 	}
@@ -146,19 +146,19 @@ func (t *Term) dropProposal(ps *pairState) {
 	t.scheduleTimer(ps)
 }
 
-// nameDiscardedInCause puts what a switchover discards into its event, for a Toll that is not recorded whole.
+// nameDiscardedInCause puts what a switchover discards into its event, for an Impact that is not recorded whole.
 func nameDiscardedInCause(b pair.Promote) pair.Promote {
-	if b.Toll != nil && b.Toll.Discarded != "" {
-		b.Cause += "; " + b.Toll.Discarded
+	if b.Impact != nil && b.Impact.Discarded != "" {
+		b.Cause += "; " + b.Impact.Discarded
 	}
 	return b
 }
 
-// omitDiscarded returns a Toll that a node of 0.5.0 can decode. Such a node cannot name what was discarded, so the loss
-// becomes unknown.
-func omitDiscarded(toll pair.Toll) *pair.Toll {
-	toll.LossMore = toll.LossMore || toll.Discarded != ""
-	toll.Discarded = ""
-	toll.OnlyUnlogged = false
-	return &toll
+// omitDiscarded returns an Impact that a node of 0.5.0 can decode. Such a node cannot name what was discarded, so the
+// loss becomes unknown.
+func omitDiscarded(impact pair.Impact) *pair.Impact {
+	impact.LossMore = impact.LossMore || impact.Discarded != ""
+	impact.Discarded = ""
+	impact.OnlyUnlogged = false
+	return &impact
 }

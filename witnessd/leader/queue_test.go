@@ -157,7 +157,7 @@ func TestOtherChangesKeepNoExposureWaiting(t *testing.T) {
 		c, o, all := newOneSlotLeader(t, "za")
 		for _, p := range all[1:] {
 			adminRequest := pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeObserve}}
-			if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: p.name, Wish: adminRequest}); err != nil {
+			if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: p.name, Request: adminRequest}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -25,9 +25,9 @@ type PairSnapshot struct {
 	LeaveSickBlocked *pair.Refusal
 }
 
-// Look returns the pair with this name or id, or all pairs sorted by name if nameOrID is empty. The result
+// ReadPairs returns the pair with this name or id, or all pairs sorted by name if nameOrID is empty. The result
 // reflects everything committed before the call. A removed pair is found by its id.
-func (t *Term) Look(ctx context.Context, nameOrID string) ([]PairSnapshot, error) {
+func (t *Term) ReadPairs(ctx context.Context, nameOrID string) ([]PairSnapshot, error) {
 	began := t.Clock()
 	r, err := t.runWithFreshReports(ctx, func(call *adminCall) {
 		if nameOrID == "" {

@@ -31,7 +31,7 @@ func TestReportInterval(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "p600", Wish: pair.RemoveRequest{}}); err != nil {
+		if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "p600", Request: pair.RemoveRequest{}}); err != nil {
 			t.Fatal(err)
 		}
 		expect(1800 * time.Millisecond)
@@ -80,7 +80,7 @@ func TestSwitchoverWaitsForReports(t *testing.T) {
 			b.nudges.Store(0)
 			done := make(chan error, 1)
 			go func() {
-				_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: pair.SwitchoverRequest{}})
+				_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Request: pair.SwitchoverRequest{}})
 				done <- err
 			}()
 			for len(done) == 0 {

@@ -26,7 +26,7 @@ func (t *Term) currentReport(m pair.Member) *pair.Report {
 		return nil
 	}
 	for i := range h.lastReports {
-		if report := &h.lastReports[i].Said; report.Member.Instance == m.Instance {
+		if report := &h.lastReports[i].State; report.Member.Instance == m.Instance {
 			return report
 		}
 	}

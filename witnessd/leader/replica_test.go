@@ -34,7 +34,7 @@ func (c *testLeader) mustCommit(entry []byte) {
 
 func (c *testLeader) addSpare(o *leader.Term, host pair.HostID) error {
 	_, err := o.Ask(c.t.Context(), leader.AdminRequest{Pair: "sales",
-		Wish: pair.AddReplicaRequest{Replica: pair.Replica{Member: pair.Member{Host: host}, Spare: true}}})
+		Request: pair.AddReplicaRequest{Replica: pair.Replica{Member: pair.Member{Host: host}, Spare: true}}})
 	return err
 }
 
@@ -80,7 +80,7 @@ func TestReplicaHoldsItsInstance(t *testing.T) {
 
 		nudges := s.nudges.Load()
 		remove := pair.CommandRequest{Body: pair.RemoveReplica{Host: "s"}}
-		if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: remove}); err != nil {
+		if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Request: remove}); err != nil {
 			t.Fatal(err)
 		}
 		reportFor(time.Second, s)
@@ -125,7 +125,7 @@ func TestDrainedReplicaIsNoSpare(t *testing.T) {
 		c.mustCommit(ledger.EncodeStartCampaign(campaign.Campaign{
 			ID: "drain-1", Kind: campaign.Drain, Hosts: []pair.HostID{"s"}, AtOnce: 1,
 		}))
-		_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: pair.ExchangeRequest{Host: "s"}})
+		_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Request: pair.ExchangeRequest{Host: "s"}})
 		wantRefusal(t, err, campaign.ReasonDrained)
 		reportFor(time.Second, a, b, s)
 		if l := c.readPair(o, "sales"); pair.NextSpare(l.Record, l.Watch, l.Now) != "" {
@@ -165,7 +165,7 @@ func TestPromotionFencesBothMembers(t *testing.T) {
 				s.join(o)
 				reportFor(4*time.Second, s)
 				_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Limits: tt.limits,
-					Wish: pair.PromoteReplicaRequest{Target: "s", AcceptLoss: true, HostsOff: tt.off}})
+					Request: pair.PromoteReplicaRequest{Target: "s", AcceptLoss: true, HostsOff: tt.off}})
 				if tt.fenced == nil {
 					wantRefusal(t, err, pair.ReasonHostOffUnconfirmed)
 				}
@@ -209,7 +209,7 @@ func TestRestoreLeavesTheLastCopyRunning(t *testing.T) {
 		s.id, s.pairReport.Epoch, s.pairReport.EpochPrimary = a.id, 1, "a"
 		s.pairReport.EpochHosts = []protocol.EpochHost{{Host: "s", Instance: "db"}}
 		for _, h := range []pair.HostID{"a", "b"} {
-			if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: pair.WaiveEpochFileRequest{Host: h}}); err != nil {
+			if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Request: pair.WaiveEpochFileRequest{Host: h}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -246,7 +246,7 @@ func TestOperatorAddsPrimaryAfterRestore(t *testing.T) {
 		}
 		reportFor(5*time.Second, a, b, s)
 		add := pair.AddReplicaRequest{Replica: pair.Replica{Member: pair.Member{Host: "s"}}}
-		if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: add}); err != nil {
+		if _, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Request: add}); err != nil {
 			t.Fatal(err)
 		}
 		reportFor(2*time.Second, a, b, s)
@@ -264,7 +264,7 @@ func TestRepeatedExchangeKeepsInstance(t *testing.T) {
 			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = protocol.RequestExpose, r.Revision })
 		})
 		_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales",
-			Wish: pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "b"}}}})
+			Request: pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "b"}}}})
 		if m, _ := c.readPair(o, "sales").Record.Member("b"); err != nil || m.Instance != "db" {
 			t.Errorf("the mirror is %+v: %v", m, err)
 		}

@@ -62,7 +62,7 @@ func TestMissedChanges(t *testing.T) {
 		if after := c.readPair(o, "sales"); after.Watch.LeaseUntil != before.Watch.LeaseUntil || !after.Watch.Seen[0].Heard {
 			t.Errorf("a pair that has not changed: got %+v, want %+v", after.Watch, before.Watch)
 		}
-		if all, err := o.Look(t.Context(), ""); err != nil || len(all) != 2 || all[0].Record.Name != "new" {
+		if all, err := o.ReadPairs(t.Context(), ""); err != nil || len(all) != 2 || all[0].Record.Name != "new" {
 			t.Errorf("got %+v, %v; want the pairs new and sales", all, err)
 		}
 		c.missChanges(pair.Command{Pair: before.Record.ID, Revision: before.Record.Revision, Term: 1,

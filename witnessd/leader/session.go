@@ -30,7 +30,7 @@ type Agent struct {
 // Host, Start, Sequence and TermHeard.
 type Report struct {
 	Pair  pair.ID
-	Said  pair.Report
+	State pair.Report
 	Hooks []pair.Hook // of that pair; none without one
 	// Program is the one that the host ran last for a campaign, the same in all its reports.
 	Program campaign.Program
@@ -106,7 +106,7 @@ type Sender interface {
 	End(*pair.Refusal)
 }
 
-// Refusal reasons of the arbiter, in addition to those of package pair.
+// Refusal reasons of the leader, in addition to those of package pair.
 const (
 	// ReasonHostClaimed refuses an agent whose host name another agent is using.
 	ReasonHostClaimed pair.Reason = "HOST_CLAIMED"

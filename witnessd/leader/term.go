@@ -47,7 +47,7 @@ type Term struct {
 	outcomes    chan proposalOutcome
 	ledgerWatch *ledger.Watch
 	work        sync.WaitGroup // proposals and fencing commands
-	steps       *atomic.Uint64 // see Arbiter.Steps
+	steps       *atomic.Uint64 // see Runner.Steps
 
 	// The loop owns all fields below.
 

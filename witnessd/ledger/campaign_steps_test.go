@@ -25,7 +25,7 @@ func (n *node) promoteInCampaign(id pair.ID, of string) {
 	n.mustApply(id, pair.StartProcedure{Procedure: pair.Procedure{
 		ID: "p1", Kind: pair.KindForcedReplica, Step: pair.StepRelease, Epoch: 1, Target: "gamma", Campaign: of,
 	}})
-	n.mustApply(id, pair.PromoteReplica{To: "gamma", Mirror: "alpha", Toll: &pair.Toll{Loss: time.Second, Log: 7}})
+	n.mustApply(id, pair.PromoteReplica{To: "gamma", Mirror: "alpha", Impact: &pair.Impact{Loss: time.Second, Log: 7}})
 	n.mustApply(id, pair.EndProcedure{ID: "p1", Done: true})
 }
 
@@ -46,7 +46,7 @@ func TestReadersAndSnapshotsSeePendingSteps(t *testing.T) {
 	n.startCampaign("x", siteFailover(ids...))
 	before := n.campaign("x")
 	n.promoteInCampaign(ids[0], "x")
-	if step := n.campaign("x").Steps[0]; step.State != campaign.Done || step.Host != "gamma" || step.Toll.Log != 7 {
+	if step := n.campaign("x").Steps[0]; step.State != campaign.Done || step.Host != "gamma" || step.Impact.Log != 7 {
 		t.Errorf("the step is %+v", step)
 	}
 	restored := New()

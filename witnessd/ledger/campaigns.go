@@ -255,7 +255,7 @@ func fromCampaignStep(s campaign.Step) *logv1.CampaignStep {
 	return &logv1.CampaignStep{
 		Pair: string(s.Pair), Host: string(s.Host),
 		State: fromEnum[logv1.CampaignState](s.State, logv1.CampaignState_name), Reason: string(s.Reason), Detail: s.Detail,
-		Epoch: uint64(s.Epoch), Toll: fromToll(s.Toll), Replica: s.Replica,
+		Epoch: uint64(s.Epoch), Toll: fromImpact(s.Impact), Replica: s.Replica,
 	}
 }
 
@@ -264,7 +264,7 @@ func (d *decoder) decodeCampaignStep(m *logv1.CampaignStep) campaign.Step {
 		Pair: pair.ID(m.GetPair()), Host: pair.HostID(m.GetHost()),
 		State:  toEnum[campaign.State](d, m.GetState(), logv1.CampaignState_name),
 		Reason: pair.Reason(m.GetReason()), Detail: m.GetDetail(),
-		Epoch: protocol.Epoch(m.GetEpoch()), Toll: toToll(m.GetToll()), Replica: m.GetReplica(),
+		Epoch: protocol.Epoch(m.GetEpoch()), Impact: toImpact(m.GetToll()), Replica: m.GetReplica(),
 	}
 }
 

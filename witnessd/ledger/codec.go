@@ -177,7 +177,7 @@ func fromCommand(c pair.Command) *logv1.PairCommand {
 		m.Body = &logv1.PairCommand_Expose{Expose: &logv1.Expose{Host: string(b.Host), Cause: b.Cause}}
 	case pair.Promote:
 		m.Body = &logv1.PairCommand_Promote{Promote: &logv1.Promote{
-			To: string(b.To), Procedure: b.Procedure, Forced: b.Forced, Cause: b.Cause, Toll: fromToll(b.Toll),
+			To: string(b.To), Procedure: b.Procedure, Forced: b.Forced, Cause: b.Cause, Toll: fromImpact(b.Impact),
 			Reason: string(b.Reason),
 		}}
 	case pair.Reinstate:
@@ -195,7 +195,7 @@ func fromCommand(c pair.Command) *logv1.PairCommand {
 		}}
 	case pair.Note:
 		m.Body = &logv1.PairCommand_Note{Note: &logv1.Note{
-			Kind: string(b.Kind), Cause: b.Cause, Host: string(b.Host), Toll: fromToll(b.Toll),
+			Kind: string(b.Kind), Cause: b.Cause, Host: string(b.Host), Toll: fromImpact(b.Impact),
 		}}
 	default:
 		fromSettings(m, c.Body)
@@ -276,7 +276,7 @@ func (d *decoder) decodeBody(m *logv1.PairCommand) pair.Body {
 	case *logv1.PairCommand_Promote:
 		return pair.Promote{
 			To: pair.HostID(b.Promote.GetTo()), Procedure: b.Promote.GetProcedure(), Reason: pair.Reason(b.Promote.GetReason()),
-			Forced: b.Promote.GetForced(), Cause: b.Promote.GetCause(), Toll: toToll(b.Promote.GetToll()),
+			Forced: b.Promote.GetForced(), Cause: b.Promote.GetCause(), Impact: toImpact(b.Promote.GetToll()),
 		}
 	case *logv1.PairCommand_Reinstate:
 		return pair.Reinstate{Cause: b.Reinstate.GetCause()}
@@ -293,7 +293,7 @@ func (d *decoder) decodeBody(m *logv1.PairCommand) pair.Body {
 	case *logv1.PairCommand_Note:
 		return pair.Note{
 			Kind: pair.FactKind(b.Note.GetKind()), Cause: b.Note.GetCause(), Host: pair.HostID(b.Note.GetHost()),
-			Toll: toToll(b.Note.GetToll()),
+			Impact: toImpact(b.Note.GetToll()),
 		}
 	default:
 		return d.decodeSettings(m)

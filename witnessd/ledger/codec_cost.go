@@ -16,7 +16,7 @@ func fromTarget(target, byDefault time.Duration) int64 {
 	return int64(target)
 }
 
-func fromToll(t *pair.Toll) *logv1.Toll {
+func fromImpact(t *pair.Impact) *logv1.Toll {
 	if t == nil {
 		return nil
 	}
@@ -25,11 +25,11 @@ func fromToll(t *pair.Toll) *logv1.Toll {
 		Discarded: t.Discarded, OnlyUnlogged: t.OnlyUnlogged}
 }
 
-func toToll(m *logv1.Toll) *pair.Toll {
+func toImpact(m *logv1.Toll) *pair.Impact {
 	if m == nil {
 		return nil
 	}
-	return &pair.Toll{Outage: time.Duration(m.GetOutageNs()), OutageMore: m.GetOutageMore(),
+	return &pair.Impact{Outage: time.Duration(m.GetOutageNs()), OutageMore: m.GetOutageMore(),
 		Loss: time.Duration(m.GetLossNs()), LossMore: m.GetLossMore(), Log: m.GetLog(),
 		Former: pair.HostID(m.GetFormer()), FormerEpoch: protocol.Epoch(m.GetFormerEpoch()), Examined: m.GetExamined(),
 		Discarded: m.GetDiscarded(), OnlyUnlogged: m.GetOnlyUnlogged()}
@@ -40,7 +40,7 @@ func fromCost(c *pair.Cost) *logv1.Cost {
 		return nil
 	}
 	return &logv1.Cost{Procedure: c.Procedure, Kind: fromEnum[logv1.ProcedureKind](c.Kind, logv1.ProcedureKind_name),
-		To: string(c.To), AtMs: c.At, Served: c.Served, Toll: fromToll(&c.Toll)}
+		To: string(c.To), AtMs: c.At, Served: c.Served, Toll: fromImpact(&c.Impact)}
 }
 
 func (d *decoder) decodeCost(m *logv1.Cost) *pair.Cost {
@@ -50,8 +50,8 @@ func (d *decoder) decodeCost(m *logv1.Cost) *pair.Cost {
 	c := &pair.Cost{Procedure: m.GetProcedure(),
 		Kind: toEnum[pair.ProcedureKind](d, m.GetKind(), logv1.ProcedureKind_name), To: pair.HostID(m.GetTo()),
 		At: m.GetAtMs(), Served: m.GetServed()}
-	if t := toToll(m.GetToll()); t != nil {
-		c.Toll = *t
+	if t := toImpact(m.GetToll()); t != nil {
+		c.Impact = *t
 	}
 	return c
 }

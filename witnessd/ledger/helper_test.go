@@ -225,7 +225,7 @@ func (n *node) writeSharedConfig() {
 		AcceptLoss: true, HostOff: "alpha", By: "ann", Reason: "fire", Started: 1_700_002_000_000,
 	}})
 	n.mustApply("id-depot", pair.Promote{To: "beta", Procedure: "p5", Forced: true, Cause: "alpha is off",
-		Toll: &pair.Toll{Outage: 62 * time.Second, OutageMore: true, Loss: 30 * time.Second, LossMore: true, Log: 4711}})
+		Impact: &pair.Impact{Outage: 62 * time.Second, OutageMore: true, Loss: 30 * time.Second, LossMore: true, Log: 4711}})
 	n.mustApply("id-depot", pair.EndProcedure{ID: "p5", Done: true, Detail: "beta serves epoch 2"})
 }
 

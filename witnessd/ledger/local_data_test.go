@@ -44,9 +44,9 @@ func TestDiscardedDataIsStored(t *testing.T) {
 	n := newNode(t)
 	n.applyEntry(EncodeRaise(levelDiscard))
 	n.createReadyPair("id-carts", "carts")
-	want := pair.Toll{LossMore: true, OnlyUnlogged: true, Discarded: "any unlogged tables were emptied"}
-	n.mustApply("id-carts", pair.Promote{To: "beta", Procedure: "f1", Toll: &want})
-	if r, _ := restoreFrom(t, n.snapshotBytes()).Pair("id-carts"); r.Cost.Toll != want {
+	want := pair.Impact{LossMore: true, OnlyUnlogged: true, Discarded: "any unlogged tables were emptied"}
+	n.mustApply("id-carts", pair.Promote{To: "beta", Procedure: "f1", Impact: &want})
+	if r, _ := restoreFrom(t, n.snapshotBytes()).Pair("id-carts"); r.Cost.Impact != want {
 		t.Errorf("cost %+v", r.Cost)
 	}
 }

@@ -19,11 +19,11 @@ func marksAt(since, epoch, offset uint64) lineage.Marks {
 func (n *node) writeMarks() {
 	n.applyEntry(EncodeRaise(levelMarks))
 	n.createReadyPair("id-marked", "marked")
-	c := n.command("id-marked", pair.Promote{To: "beta", Procedure: "f1", Toll: &pair.Toll{}})
+	c := n.command("id-marked", pair.Promote{To: "beta", Procedure: "f1", Impact: &pair.Impact{}})
 	c.Marks = marksAt(1, 1, 100)
 	n.applyEntry(EncodeCommand(c))
 	n.mustApply("id-marked", pair.EndProcedure{ID: "f1", Done: true})
-	n.mustApply("id-marked", pair.Note{Kind: pair.FactCommitsSaved, Host: "alpha", Toll: &pair.Toll{LossMore: true}})
+	n.mustApply("id-marked", pair.Note{Kind: pair.FactCommitsSaved, Host: "alpha", Impact: &pair.Impact{LossMore: true}})
 	n.applyEntry(EncodeMarks([]PairMarks{{"id-unknown", marksAt(1, 1, 1)}, {"id-marked", marksAt(1, 2, 200)}}))
 }
 

@@ -15,7 +15,7 @@ func TestIncidents(t *testing.T) {
 	n.applyEntry(EncodeRaise(levelDrills))
 	n.createReadyPair("id", "books")
 	moves := func(procedure string, to pair.HostID) {
-		n.mustApply("id", pair.Promote{To: to, Procedure: procedure, Toll: &pair.Toll{Outage: 3 * time.Second}})
+		n.mustApply("id", pair.Promote{To: to, Procedure: procedure, Impact: &pair.Impact{Outage: 3 * time.Second}})
 		n.mustApply("id", pair.EndProcedure{ID: procedure, Done: true})
 	}
 	moves("old", "beta")
@@ -24,7 +24,7 @@ func TestIncidents(t *testing.T) {
 	n.mustApply("id", pair.StartProcedure{Procedure: pair.Procedure{
 		ID: "planned", Kind: pair.KindSwitchover, Step: pair.StepRelease, Epoch: 3, Target: "beta"}})
 	moves("planned", "beta")
-	n.mustApply("id", pair.Note{Kind: pair.FactOutage, Toll: &pair.Toll{Outage: 5500 * time.Millisecond}})
+	n.mustApply("id", pair.Note{Kind: pair.FactOutage, Impact: &pair.Impact{Outage: 5500 * time.Millisecond}})
 
 	l := restoreFrom(t, n.snapshotBytes())
 	events := l.Events(EventFilter{Incidents: true})
@@ -49,7 +49,7 @@ func (n *node) writeExamination() {
 	n.applyEntry(EncodeRaise(levelExaminations))
 	n.createReadyPair("id-examined", "examined")
 	n.mustApply("id-examined", pair.Promote{To: "beta", Procedure: "f1",
-		Toll: &pair.Toll{Former: "alpha", FormerEpoch: 1}})
+		Impact: &pair.Impact{Former: "alpha", FormerEpoch: 1}})
 	n.mustApply("id-examined", pair.EndProcedure{ID: "f1", Done: true})
 	n.mustApply("id-examined", pair.Note{Kind: pair.FactLossChecked, Host: "alpha"})
 }

@@ -21,7 +21,7 @@ func fromReplicaCommand(m *logv1.PairCommand, body pair.Body) {
 		}}
 	case pair.PromoteReplica:
 		m.Body = &logv1.PairCommand_PromoteReplica{PromoteReplica: &logv1.PromoteReplica{
-			To: string(b.To), Mirror: string(b.Mirror), Cause: b.Cause, Toll: fromToll(b.Toll),
+			To: string(b.To), Mirror: string(b.Mirror), Cause: b.Cause, Toll: fromImpact(b.Impact),
 		}}
 	case pair.ArmSite:
 		m.Body = &logv1.PairCommand_ArmSite{ArmSite: &logv1.ArmSite{Standby: string(b.Standby)}}
@@ -44,7 +44,7 @@ func (d *decoder) decodeReplicaCommand(m *logv1.PairCommand) pair.Body {
 	case *logv1.PairCommand_PromoteReplica:
 		return pair.PromoteReplica{
 			To: pair.HostID(b.PromoteReplica.GetTo()), Mirror: pair.HostID(b.PromoteReplica.GetMirror()),
-			Cause: b.PromoteReplica.GetCause(), Toll: toToll(b.PromoteReplica.GetToll()),
+			Cause: b.PromoteReplica.GetCause(), Impact: toImpact(b.PromoteReplica.GetToll()),
 		}
 	case *logv1.PairCommand_ArmSite:
 		return pair.ArmSite{Standby: pair.HostID(b.ArmSite.GetStandby())}

@@ -36,7 +36,7 @@ func (n *node) writeReplicas() {
 		pair.StartProcedure{Procedure: pair.Procedure{
 			ID: "p8", Kind: pair.KindSiteFailover, Step: pair.StepWithhold, Epoch: 2, Target: "south1", AcceptLoss: true,
 		}},
-		pair.PromoteReplica{To: "south1", Mirror: "south2", Cause: "the north is lost", Toll: &pair.Toll{Loss: 30 * time.Second}},
+		pair.PromoteReplica{To: "south1", Mirror: "south2", Cause: "the north is lost", Impact: &pair.Impact{Loss: 30 * time.Second}},
 		pair.EndProcedure{ID: "p8", Done: true},
 		pair.Note{Kind: pair.FactCommitsSaved, Host: "alpha", Cause: "alpha has rejoined"},
 	} {
@@ -51,7 +51,7 @@ func (n *node) writeReplicas() {
 			ID: "p9", Kind: pair.KindForcedReplica, Step: pair.StepFence, Epoch: 3, Target: "alpha", AcceptLoss: true,
 			Off: []pair.HostID{"south1", "south2"}, Fence: []pair.HostID{"south2"}, Campaign: "failover-1", By: "bob",
 		}},
-		pair.PromoteReplica{To: "alpha", Mirror: "beta", Cause: "the south is off", Toll: &pair.Toll{Log: 4711, LossMore: true}},
+		pair.PromoteReplica{To: "alpha", Mirror: "beta", Cause: "the south is off", Impact: &pair.Impact{Log: 4711, LossMore: true}},
 		pair.EndProcedure{ID: "p9", Done: true},
 		pair.ArmSite{Standby: "south1"},
 	} {

@@ -38,7 +38,7 @@ type Sources struct {
 	DroppedLogLines func() uint64
 }
 
-// Recorder holds the counters and histograms that the arbiter and the listeners update. Gauges are read at scrape
+// Recorder holds the counters and histograms that the leader and the listeners update. Gauges are read at scrape
 // time.
 type Recorder struct {
 	heartbeats *prometheus.CounterVec

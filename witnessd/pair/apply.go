@@ -248,8 +248,8 @@ func (r *Record) applyPromote(b Promote, at int64) (Fact, *Refusal) {
 	r.Procedure = &p
 	r.Primary, r.Mirror = r.Mirror, r.Primary
 	r.Epoch++
-	if b.Toll != nil || !OfDrill(p.ID) { // see MeasuredByDrill
-		r.Cost = b.Toll.startCost(p, at)
+	if b.Impact != nil || !OfDrill(p.ID) { // see MeasuredByDrill
+		r.Cost = b.Impact.startCost(p, at)
 	}
 	return r.newFact(FactPromoted, b.To, "%s promoted: %s", b.To, b.Cause), nil
 }

@@ -56,8 +56,8 @@ type Promote struct {
 	// Forced is set if commits may be lost. The command is then refused unless the procedure accepts loss.
 	Forced bool
 	Cause  string
-	Toll   *Toll  // the cost so far; nil if a node is too old to decode it
-	Reason Reason // Cause as a code; likewise empty
+	Impact *Impact // the cost so far; nil if a drill measures it
+	Reason Reason  // Cause as a code; likewise empty
 }
 
 // Reinstate re-promotes the same primary in a new epoch (rule R9).
@@ -128,10 +128,10 @@ type Adopt struct {
 // Note adds a fact to the history (observe mode, suspended decisions, hooks, outages). It changes nothing that
 // decisions depend on, so it does not raise the revision.
 type Note struct {
-	Kind  FactKind
-	Cause string
-	Host  HostID // the host concerned; empty: the primary
-	Toll  *Toll  // the cost of an outage, stored as Record.Cost; with FactCommitsSaved, a correction
+	Kind   FactKind
+	Cause  string
+	Host   HostID  // the host concerned; empty: the primary
+	Impact *Impact // the cost of an outage, stored as Record.Cost; with FactCommitsSaved, a correction
 }
 
 // Share replaces the settings and pg_hba.conf rules of both hosts. The change is on trial until SettleShared.
@@ -189,7 +189,7 @@ type ExchangeMirror struct {
 type PromoteReplica struct {
 	To, Mirror HostID
 	Cause      string
-	Toll       *Toll
+	Impact     *Impact
 }
 
 // ArmSite names the site standby, at the primary's own request (rule R23).

@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/internal/protocol"
 )
 
-// Toll is the write downtime and the data loss that a change of primary causes.
-type Toll struct {
+// Impact is the write downtime and the data loss that a change of primary causes.
+type Impact struct {
 	// Outage runs from the last moment at which the old primary could serve until the new primary serves.
 	// OutageMore marks it as a lower bound: the outage began under an earlier leader.
 	Outage     time.Duration
@@ -25,14 +25,14 @@ type Toll struct {
 	Former      HostID
 	FormerEpoch protocol.Epoch // the last in which it was the primary
 	Examined    bool           // Former has rejoined, and its data showed no loss
-	// Discarded describes what a handover or a restart has discarded of the primary's [LocalData], or is empty.
+	// Discarded describes what a handover or a restart has discarded of the primary's [protocol.LocalData], or is empty.
 	Discarded string
 	// OnlyUnlogged is set if LossMore is set only because of unlogged tables: the handover has proved the rest.
 	OnlyUnlogged bool
 }
 
 // mayLackLoggedCommits reports whether the loss is unbounded for another reason than unlogged tables.
-func (t *Toll) mayLackLoggedCommits() bool { return t.LossMore && !t.OnlyUnlogged }
+func (t *Impact) mayLackLoggedCommits() bool { return t.LossMore && !t.OnlyUnlogged }
 
 // Cost describes the latest change of primary, from the moment it is decided, or the latest outage without a
 // failover.
@@ -42,16 +42,16 @@ type Cost struct {
 	To        HostID
 	At        int64 // wall-clock milliseconds of the decision or the outage's start; for display only
 	Served    bool  // the new primary has served; until then Outage ends at the decision
-	Toll
+	Impact
 }
 
-// tollSoFar returns the downtime and the loss at the moment the mirror's promotion is decided.
-func tollSoFar(r Record, w Watch, now Instant) *Toll {
+// impactSoFar returns the downtime and the loss at the moment the mirror's promotion is decided.
+func impactSoFar(r Record, w Watch, now Instant) *Impact {
 	l := w.lossIfPromoted(&r, r.Mirror, now)
 	if w.mayReleaseCommits(&r, l) {
 		l = loss{} // nothing shows when the primary stopped
 	}
-	t := &Toll{
+	t := &Impact{
 		Outage: now.Sub(w.outageStart(r)), OutageMore: w.lastServed(r) == 0, Loss: l.span, LossMore: !l.isProved(),
 	}
 	switch {
@@ -100,12 +100,12 @@ func (w *Watch) examinationDue(r *Record, now Instant) Note {
 	return Note{Kind: FactLossChecked, Host: c.Former, Cause: cause}
 }
 
-// startCost returns the initial cost of a promotion, or nil if the command carries no Toll.
-func (t *Toll) startCost(p Procedure, at int64) *Cost {
+// startCost returns the initial cost of a promotion, or nil if the command carries no Impact.
+func (t *Impact) startCost(p Procedure, at int64) *Cost {
 	if t == nil {
 		return nil
 	}
-	return &Cost{Procedure: p.ID, Kind: p.Kind, To: p.Target, At: at, Toll: *t}
+	return &Cost{Procedure: p.ID, Kind: p.Kind, To: p.Target, At: at, Impact: *t}
 }
 
 // isOpenFor reports whether the cost belongs to the procedure and its new primary has not served yet.
@@ -174,11 +174,11 @@ func (r *Record) applyNote(b Note, at int64) Fact {
 		examined := *r.Cost
 		examined.Examined = true
 		r.Cost = &examined
-	case b.Toll == nil:
+	case b.Impact == nil:
 	case b.Kind == FactCommitsSaved:
 		r.correctCost()
 	case r.Cost == nil || r.Cost.Served:
-		r.Cost = &Cost{To: host, At: at - b.Toll.Outage.Milliseconds(), Served: true, Toll: *b.Toll}
+		r.Cost = &Cost{To: host, At: at - b.Impact.Outage.Milliseconds(), Served: true, Impact: *b.Impact}
 	}
 	return r.newFact(b.Kind, host, "%s", b.Cause)
 }
@@ -193,7 +193,7 @@ func (r *Record) costText() string {
 	return r.Cost.outageText() + " and lost " + r.lossText() + discarded
 }
 
-func (t *Toll) outageText() string {
+func (t *Impact) outageText() string {
 	least := ""
 	if t.OutageMore {
 		least = "at least "

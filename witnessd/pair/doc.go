@@ -13,7 +13,7 @@
 // read decideFormed, [FailoverVerdict] and applyPromote. A switchover passes through handleAdminCall,
 // planRequest and advanceProcedure. operation_table.go has the rules for operations that meet.
 //
-// The package does not know which node leads, does not confirm leadership (raftstore and arbiter enforce rule
+// The package does not know which node leads, does not confirm leadership (raftstore and leader enforce rule
 // R2), and never blocks.
 //
 // # Chosen limits

@@ -446,7 +446,7 @@ func finishDrill(r Record, w Watch, late bool) Body {
 	return e
 }
 
-// MeasuredByDrill reports whether the procedure under way is a drill's switchover. Its promotion needs no [Toll]: the
+// MeasuredByDrill reports whether the procedure under way is a drill's switchover. Its promotion needs no [Impact]: the
 // drill's writer measures it as a client, and one outage should not have two figures.
 func (r Record) MeasuredByDrill() bool {
 	return r.Procedure != nil && r.Procedure.Kind == KindSwitchover && OfDrill(r.Procedure.ID)

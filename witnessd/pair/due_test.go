@@ -39,7 +39,7 @@ func TestNothingHappensBeforeItIsDue(t *testing.T) {
 		moves["early"] = func(t *rapid.T) { c.t = t; c.tickEarly(t) }
 		moves["shared"] = func(t *rapid.T) {
 			c.t = t
-			c.step(pair.AdminCall{Token: 1, Wish: pair.CommandRequest{Body: pair.Share{Settings: []pair.Setting{{Name: "a", Value: "1"}}}}})
+			c.step(pair.AdminCall{Token: 1, Request: pair.CommandRequest{Body: pair.Share{Settings: []pair.Setting{{Name: "a", Value: "1"}}}}})
 		}
 		t.Repeat(moves)
 	})

@@ -58,7 +58,7 @@ type AdminCall struct {
 	// Revision and Epoch are the values on which the operator based the request; zero skips the check.
 	Revision protocol.Revision
 	Epoch    protocol.Epoch
-	Wish     AdminRequest
+	Request  AdminRequest
 }
 
 // FenceDone is the outcome of the fencing command that RunFence asked for.
@@ -197,7 +197,7 @@ type DecideUpgradeRequest struct {
 	By        string
 }
 
-// Action is an output of [Step] that the arbiter must execute. Only the types below implement it.
+// Action is an output of [Step] that the leader must execute. Only the types below implement it.
 type Action interface{ isAction() }
 
 // Answer replies to a request of Host: with the record, and with a lease if Lease is not zero.

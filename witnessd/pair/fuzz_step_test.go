@@ -155,7 +155,7 @@ func (l *fuzzLeader) submitRequest(s *source) {
 		pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}},
 	}[which]
 	outcomes := 0
-	for _, act := range l.step(pair.AdminCall{Token: 7, Revision: revision, Epoch: epoch, Wish: req}) {
+	for _, act := range l.step(pair.AdminCall{Token: 7, Revision: revision, Epoch: epoch, Request: req}) {
 		switch a := act.(type) {
 		case pair.Propose:
 			outcomes++

@@ -139,7 +139,7 @@ func anyBody(kind byte, s *source, r pair.Record) pair.Body {
 		return pair.Expose{Host: host, Cause: "fuzz"}
 	case toPromote:
 		return pair.Promote{To: choose(s, r.Mirror, r.Primary, "c"), Procedure: id, Forced: choose(s, false, true), Cause: "fuzz",
-			Toll: choose(s, nil, &pair.Toll{}, &pair.Toll{Outage: time.Hour, Loss: time.Hour, LossMore: true})}
+			Impact: choose(s, nil, &pair.Impact{}, &pair.Impact{Outage: time.Hour, Loss: time.Hour, LossMore: true})}
 	case toReinstate:
 		return pair.Reinstate{Cause: "fuzz"}
 	case toReplace:

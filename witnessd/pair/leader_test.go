@@ -150,7 +150,7 @@ func (l *leader) requestLease(h pair.HostID) bool { return l.confirmHeartbeat(h,
 // submitRequest sends an operator's request and returns the refusal, if any.
 func (l *leader) submitRequest(w pair.AdminRequest) *pair.Refusal {
 	l.seq++
-	l.step(pair.AdminCall{Token: l.seq, Wish: w})
+	l.step(pair.AdminCall{Token: l.seq, Request: w})
 	return l.replies[l.seq]
 }
 

@@ -121,9 +121,9 @@ func (w *Watch) readLocalDataCheck(r *Record) (passed bool, bad *Refusal) {
 
 const tablesEmptied = "any unlogged tables were emptied"
 
-// addDiscarded adds to a handover's toll what it discards, as the hosts last reported it. l is the mirror's loss.
+// addDiscarded adds to a handover's impact what it discards, as the hosts last reported it. l is the mirror's loss.
 // Unlogged tables count even if the last look found them empty, because clients can fill them until the primary stops.
-func (w *Watch) addDiscarded(r *Record, t *Toll, l loss) {
+func (w *Watch) addDiscarded(r *Record, t *Impact, l loss) {
 	primary := w.lastKnown(*r, r.Primary)
 	found := cmp.Or(primary.Report.LocalData, &protocol.LocalData{})
 	more := either(found.Incomplete, ", and possibly more", "")

@@ -50,8 +50,8 @@ func TestWarningMakesLossUnknown(t *testing.T) {
 			if c := pair.RankCopies(l.r, l.w, l.now).Find("b"); c.Complete == unknown || c.PresumedComplete != unknown {
 				t.Errorf("the mirror is ranked as %+v", c)
 			}
-			if plan, _ := pair.PlanForcedPromotion(l.r, l.w, "b", l.now); plan.Toll.LossMore != unknown {
-				t.Errorf("the dry run states %+v", plan.Toll)
+			if plan, _ := pair.PlanForcedPromotion(l.r, l.w, "b", l.now); plan.Impact.LossMore != unknown {
+				t.Errorf("the dry run states %+v", plan.Impact)
 			}
 		})
 	}
@@ -102,7 +102,7 @@ func TestRestoredRecordProvesNoLoss(t *testing.T) {
 // Without replicas, a later rejoin cannot tell whether an earlier one has replaced the data.
 func TestLaterEpochConfirmsNothing(t *testing.T) {
 	l := armedLeader(t)
-	l.applyCommand(pair.Promote{To: "b", Procedure: "f1", Toll: &pair.Toll{Former: "a", FormerEpoch: 1}})
+	l.applyCommand(pair.Promote{To: "b", Procedure: "f1", Impact: &pair.Impact{Former: "a", FormerEpoch: 1}})
 	l.applyCommand(pair.EndProcedure{ID: "f1", Done: true})
 	l.applyCommand(pair.Reinstate{})
 	l.sendReport("b")
@@ -118,7 +118,7 @@ func TestLaterEpochConfirmsNothing(t *testing.T) {
 func TestRestartedFormerPrimaryProvesNothing(t *testing.T) {
 	l := armedLeader(t)
 	l.sendReport("a", func(r *pair.Report) { r.Serving, r.OnlyMarksChecked = false, true })
-	l.applyCommand(pair.Promote{To: "b", Procedure: "f1", Toll: &pair.Toll{}})
+	l.applyCommand(pair.Promote{To: "b", Procedure: "f1", Impact: &pair.Impact{}})
 	if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; !strings.Contains(got.Open, "a has stopped or restarted") {
 		t.Errorf("got %+v", got)
 	}

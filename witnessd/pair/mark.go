@@ -170,7 +170,7 @@ func (n Note) withCorrection(r *Record) Note {
 		n.Cause += ". Correction: they may have been acknowledged, even if an earlier event reported no loss"
 	default:
 		n.Cause += fmt.Sprintf(". Correction: the %v to %s may have lost acknowledged commits", c.Kind, c.To)
-		n.Toll = &Toll{LossMore: true}
+		n.Impact = &Impact{LossMore: true}
 	}
 	return n
 }

@@ -12,7 +12,7 @@ func TestRejoinCorrectsTheLoss(t *testing.T) {
 	for _, proved := range []bool{true, false} {
 		l := armedLeader(t)
 		for _, b := range []pair.Body{
-			pair.Promote{To: "b", Procedure: "f1", Toll: &pair.Toll{}}, pair.EndProcedure{ID: "f1", Done: true},
+			pair.Promote{To: "b", Procedure: "f1", Impact: &pair.Impact{}}, pair.EndProcedure{ID: "f1", Done: true},
 		} {
 			if bad := l.applyCommand(b); bad != nil {
 				t.Fatal(bad)

@@ -59,7 +59,7 @@ func TestRequestsMeetReclone(t *testing.T) {
 			l := leaderRunning(t, pair.KindReclone, pair.StepClone, test.cloned)
 			before := l.r.Revision
 			wantRefusal(t, pair.CheckRequest(l.r, l.w, test.request, l.now), test.want)
-			l.step(pair.AdminCall{Token: 1, Revision: before, Wish: test.request})
+			l.step(pair.AdminCall{Token: 1, Revision: before, Request: test.request})
 			wantRefusal(t, l.replies[1], test.want)
 			if l.r.Revision-before != test.commands || l.isWorking() != test.survives {
 				t.Errorf("%d commands, procedure %+v", l.r.Revision-before, l.r.Procedure)

@@ -88,7 +88,7 @@ func trackCommitWait(r *Record, w *Watch, e *ReportReceived) {
 		end = w.served // the rest belongs to the next outage
 	}
 	if waited := end.Sub(o.waitingSince); o.waitingSince != 0 && waited > r.Policy.MirrorTimeout {
-		o.ended = Note{Kind: FactOutage, Host: r.Primary, Toll: &Toll{Outage: waited, OutageMore: true},
+		o.ended = Note{Kind: FactOutage, Host: r.Primary, Impact: &Impact{Outage: waited, OutageMore: true},
 			Cause: fmt.Sprintf("commits waited at least %v for a mirror, because the pair is strict", round(waited))}
 	}
 	o.waitingSince = 0
@@ -136,7 +136,7 @@ func (o *outageWatch) closingNote(r Record, e *ReportReceived) Note {
 	if o.cause == "" || o.expected || promoting || awaitsFirstService {
 		return o.ended
 	}
-	t := &Toll{Outage: e.Receipt.Sub(o.since), OutageMore: o.more, LossMore: o.lossAccepted}
+	t := &Impact{Outage: e.Receipt.Sub(o.since), OutageMore: o.more, LossMore: o.lossAccepted}
 	if e.Report.canHaveLocalData() && e.Report.Engine.Run != o.run { // It has restarted, or this leader cannot tell.
 		t.Discarded = "a restart empties any unlogged tables"
 	}
@@ -144,7 +144,7 @@ func (o *outageWatch) closingNote(r Record, e *ReportReceived) Note {
 	if o.lossAccepted {
 		cause += "; an operator accepted the loss of any commits that it lacks"
 	}
-	return Note{Kind: FactOutage, Host: r.Primary, Toll: t, Cause: cause}
+	return Note{Kind: FactOutage, Host: r.Primary, Impact: t, Cause: cause}
 }
 
 // outageApplied updates the outage state after a command. It nudges a primary whose request was dropped while the

@@ -331,10 +331,9 @@ func proposeEnd(r Record, w Watch, done bool, reason Reason, detail string) (Wat
 	return propose(r, w, EndProcedure{ID: r.Procedure.ID, Done: done, Reason: reason, Detail: detail}, 0, nil)
 }
 
-// planPromotion builds the command for a promotion that [FailoverVerdict] allows. Consoles of earlier releases
-// recognize a release by the words "released epoch" in the cause.
+// planPromotion builds the command for a promotion that [FailoverVerdict] allows.
 func planPromotion(r Record, w Watch, now Instant) Promote {
-	b := Promote{To: r.Mirror, Procedure: r.failoverID(), Toll: tollSoFar(r, w, now), Reason: w.promotionReason(r)}
+	b := Promote{To: r.Mirror, Procedure: r.failoverID(), Impact: impactSoFar(r, w, now), Reason: w.promotionReason(r)}
 	if r.Procedure != nil {
 		b.Procedure = r.Procedure.ID
 		b.Forced = r.Procedure.AcceptLoss && (!w.mirrorWasComplete(&r) || w.lastKnown(r, r.Mirror).Report.LacksMark)
@@ -356,9 +355,9 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	l := w.lossIfPromoted(&r, r.Mirror, now)
 	isSwitchover := r.Procedure != nil && r.Procedure.Kind == KindSwitchover
 	if isSwitchover || l.proof == provedByHandover {
-		w.addDiscarded(&r, b.Toll, l)
+		w.addDiscarded(&r, b.Impact, l)
 	}
-	if !b.Toll.OnlyUnlogged {
+	if !b.Impact.OnlyUnlogged {
 		b.Cause += l.warningText(&r)
 	}
 	return b

@@ -412,7 +412,7 @@ func TestOutdatedRequestIsRefused(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)
 			ask := test.ask(l)
-			ask.Token, ask.Wish = 99, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}
+			ask.Token, ask.Request = 99, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}
 			l.step(ask)
 			wantRefusal(t, l.replies[99], test.want)
 			if l.wait = false; (l.r.Mode == pair.ModeManual) != (test.want == pair.ReasonNone) {

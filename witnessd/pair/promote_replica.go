@@ -20,14 +20,14 @@ type ReplicaPromotion struct {
 	Further HostID
 	// Unreachable lists the members that an operator must confirm to be off, or the fencing command must cut off.
 	Unreachable []HostID
-	Toll        Toll // the downtime so far, and the least that would be lost
+	Impact      Impact // the downtime so far, and the least that would be lost
 	// LossLimit is the most that would be lost; 0: there is no bound.
 	LossLimit time.Duration
 }
 
 // PlanReplicaPromotion describes the promotion of a replica, whether or not it is allowed.
 func PlanReplicaPromotion(r Record, w Watch, target HostID, now Instant) ReplicaPromotion {
-	plan := ReplicaPromotion{Mirror: chooseNewMirror(r, &w, target, nil, now), Toll: replicaToll(r, &w, target, now)}
+	plan := ReplicaPromotion{Mirror: chooseNewMirror(r, &w, target, nil, now), Impact: replicaImpact(r, &w, target, now)}
 	if l := w.lossIfPromoted(&r, target, now); l.isProved() {
 		plan.LossLimit = l.span
 	}
@@ -48,9 +48,9 @@ func FurthestReplica(r Record, w Watch, now Instant, eligible func(Replica) bool
 	})
 }
 
-// replicaToll returns a lower bound of the loss, from the primary's last known position. Replicas report that too,
+// replicaImpact returns a lower bound of the loss, from the primary's last known position. Replicas report that too,
 // because the leader may have been lost with the primary.
-func replicaToll(r Record, w *Watch, target HostID, now Instant) Toll {
+func replicaImpact(r Record, w *Watch, target HostID, now Instant) Impact {
 	served := w.lastServed(r)
 	end := uint64(0)
 	for i := range w.hostCount() {
@@ -62,7 +62,7 @@ func replicaToll(r Record, w *Watch, target HostID, now Instant) Toll {
 			}
 		}
 	}
-	t := Toll{Outage: max(0, now.Sub(cmp.Or(served, w.Since))), OutageMore: served == 0, LossMore: true}
+	t := Impact{Outage: max(0, now.Sub(cmp.Or(served, w.Since))), OutageMore: served == 0, LossMore: true}
 	s := w.lastKnown(r, target)
 	own := s.Report.Engine.holding()
 	t.Log = lineage.Shortfall(own, lineage.Holding{Position: end})
@@ -216,7 +216,7 @@ func advanceForcedReplica(r Record, w Watch, now Instant, late bool) (Watch, []A
 		}
 		cause += passedOverText(r, &w, p.Target, now)
 		plan := PlanReplicaPromotion(r, w, p.Target, now)
-		return propose(r, w, PromoteReplica{To: p.Target, Mirror: plan.Mirror, Cause: cause, Toll: &plan.Toll}, 0, nil)
+		return propose(r, w, PromoteReplica{To: p.Target, Mirror: plan.Mirror, Cause: cause, Impact: &plan.Impact}, 0, nil)
 	case late:
 		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("%s did not confirm within %v", awaited, p.Timeout))
 	}

@@ -19,10 +19,10 @@ func PlanForcedPromotion(r Record, w Watch, target HostID, now Instant) (Replica
 		return ReplicaPromotion{Mirror: r.Mirror, Further: ranking.Find(target).Behind},
 			CheckReplicaPromotion(r, w, PromoteReplicaRequest{Target: target, AcceptLoss: true}, now)
 	}
-	plan := ReplicaPromotion{Mirror: r.Primary, Further: ranking.Find(r.Mirror).Behind, Toll: *tollSoFar(r, w, now)}
-	if !plan.Toll.LossMore {
-		plan.LossLimit = plan.Toll.Loss
-		plan.Toll.Loss = 0
+	plan := ReplicaPromotion{Mirror: r.Primary, Further: ranking.Find(r.Mirror).Behind, Impact: *impactSoFar(r, w, now)}
+	if !plan.Impact.LossMore {
+		plan.LossLimit = plan.Impact.Loss
+		plan.Impact.Loss = 0
 	}
 	if r.Right == RightSole && !w.Fresh(r, r.Primary, now) && !w.epochReleased(r) {
 		plan.Unreachable = []HostID{r.Primary}

@@ -203,8 +203,8 @@ func (c *oracle) randomActions() map[string]func(*rapid.T) {
 				pair.CommandRequest{Body: pair.SetPolicy{Policy: policyOf("patient")}},
 				pair.RemoveRequest{}, pair.DrillRequest{Degree: pair.DegreePlug}, pair.DrillRequest{Degree: pair.DegreeSwitchover},
 				pair.StopDrillRequest{},
-			}).Draw(t, "wish")
-			c.step(pair.AdminCall{Token: 1, Wish: req})
+			}).Draw(t, "request")
+			c.step(pair.AdminCall{Token: 1, Request: req})
 		},
 		"fenced": func(t *rapid.T) {
 			c.t = t

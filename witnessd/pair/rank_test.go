@@ -103,8 +103,8 @@ func TestRankedLossIsNoLowerBound(t *testing.T) {
 		l.after(5 * time.Second)
 		for _, h := range []pair.HostID{"b", "c"} {
 			l.reportCutOff(h, changes...)
-			if plan, _ := pair.PlanForcedPromotion(l.r, l.w, h, l.now); plan.Toll.Log != want {
-				t.Errorf("%s would lose %d, want %d", h, plan.Toll.Log, want)
+			if plan, _ := pair.PlanForcedPromotion(l.r, l.w, h, l.now); plan.Impact.Log != want {
+				t.Errorf("%s would lose %d, want %d", h, plan.Impact.Log, want)
 			}
 		}
 	}
@@ -284,7 +284,7 @@ func TestLagIsNoLossLimit(t *testing.T) {
 			r.Serving, r.Released, r.Engine.Promotable = false, 1, false
 			r.Engine.Commits, r.Engine.Lacks = "alone", 9*time.Second
 		})
-		if plan, _ := pair.PlanForcedPromotion(l.r, l.w, "b", l.now); plan.LossLimit != 0 || plan.Toll.Loss != 9*time.Second {
+		if plan, _ := pair.PlanForcedPromotion(l.r, l.w, "b", l.now); plan.LossLimit != 0 || plan.Impact.Loss != 9*time.Second {
 			t.Errorf("restarted %t: %+v", restarted, plan)
 		}
 	}

@@ -77,10 +77,10 @@ func TestFactsNameTheChange(t *testing.T) {
 			applied(shared, pair.SettleShared{Keep: true}), pair.Share{Logins: []string{"new"}},
 		},
 		"(7 bytes of log)": {
-			applied(postgres, pair.Promote{To: "b", Procedure: "f", Toll: &pair.Toll{LossMore: true, Log: 7}}),
+			applied(postgres, pair.Promote{To: "b", Procedure: "f", Impact: &pair.Impact{LossMore: true, Log: 7}}),
 			pair.EndProcedure{ID: "f", Done: true},
 		},
-		"saved": {soleRecord(), pair.Note{Kind: pair.FactCommitsSaved, Cause: "saved", Toll: &pair.Toll{LossMore: true}}},
+		"saved": {soleRecord(), pair.Note{Kind: pair.FactCommitsSaved, Cause: "saved", Impact: &pair.Impact{LossMore: true}}},
 	} {
 		_, facts, err := tt.to.Apply(pair.Command{Pair: "p1", Revision: tt.to.Revision, Term: 1, Body: tt.body}, 1)
 		if err != nil || !strings.Contains(facts[0].Cause, want) {
@@ -120,8 +120,8 @@ func TestDryRunNeedsTheMirror(t *testing.T) {
 func TestDryRunOfPausedPair(t *testing.T) {
 	l := armedLeader(t)
 	l.pauseSynchronous()
-	if plan, _ := pair.PlanForcedPromotion(l.r, l.w, "b", l.now); !plan.Toll.LossMore {
-		t.Errorf("the dry run states %+v", plan.Toll)
+	if plan, _ := pair.PlanForcedPromotion(l.r, l.w, "b", l.now); !plan.Impact.LossMore {
+		t.Errorf("the dry run states %+v", plan.Impact)
 	}
 }
 

@@ -236,7 +236,7 @@ func (r *Record) promoteReplica(b PromoteReplica, at int64) (Fact, *Refusal) {
 	p.Step = StepPromote
 	p.Timeout = r.Policy.PromoteTimeout
 	r.assignRoles(b.To, b.Mirror)
-	r.Procedure, r.Right, r.Cost = &p, RightSole, b.Toll.startCost(p, at)
+	r.Procedure, r.Right, r.Cost = &p, RightSole, b.Impact.startCost(p, at)
 	r.Epoch++
 	return r.newFact(FactPromoted, b.To, "replica %s promoted, with mirror %s: %s", b.To, b.Mirror, b.Cause), nil
 }

@@ -71,9 +71,9 @@ func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Acti
 	if bad := checkCallIsCurrent(r, w, e); bad != nil {
 		return w, []Action{Reply{Token: e.Token, Refusal: bad}}
 	}
-	body, preempts, bad := planRequest(r, w, e.Wish, now)
+	body, preempts, bad := planRequest(r, w, e.Request, now)
 	if bad == nil {
-		w.trackRequest(&r, e.Wish)
+		w.trackRequest(&r, e.Request)
 	}
 	if bad != nil || body == nil {
 		return w, []Action{Reply{Token: e.Token, Refusal: bad}}

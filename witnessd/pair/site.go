@@ -199,9 +199,9 @@ func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Ac
 		}
 		plan := PlanReplicaPromotion(r, w, to, now)
 		l := w.lossIfPromoted(&r, r.SiteStandby, now)
-		plan.Toll.Loss, plan.Toll.LossMore = l.span, !l.isProved()
+		plan.Impact.Loss, plan.Impact.LossMore = l.span, !l.isProved()
 		cause := p.Reason + passedOverText(r, &w, to, now) + l.warningText(&r)
-		return propose(r, w, PromoteReplica{To: to, Mirror: plan.Mirror, Cause: cause, Toll: &plan.Toll}, 0, nil)
+		return propose(r, w, PromoteReplica{To: to, Mirror: plan.Mirror, Cause: cause, Impact: &plan.Impact}, 0, nil)
 	}
 	switch {
 	case w.Fresh(r, r.Primary, now), w.Fresh(r, r.Mirror, now),

@@ -236,7 +236,7 @@ func firstLease(whole, left time.Duration) time.Duration {
 
 // answerHeartbeat builds the response to a heartbeat once leadership is confirmed, and grants a lease if the
 // rules allow. It checks the conditions now, not on receipt, because a change may have been decided in between
-// (rule R3). The arbiter's method of the same name collects these responses for all pairs of a host.
+// (rule R3). The leader's method of the same name collects these responses for all pairs of a host.
 func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	if a, refused := refuseIncarnation(r, &w, e); refused {
 		return w, []Action{a}

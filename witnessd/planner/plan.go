@@ -1,5 +1,5 @@
 // Package planner turns an operator's request into a campaign. It resolves names and selectors against the leader's
-// view of the pairs and does the dry run. Package campaign decides the steps, and the arbiter runs them.
+// view of the pairs and does the dry run. Package campaign decides the steps, and the leader runs them.
 package planner
 
 import (

@@ -52,7 +52,7 @@ func auditedCallOf(ctx context.Context) *auditedCall {
 // auditor implements admin.Auditor for the call that startAudit has put into the context.
 type auditor struct{ *Server }
 
-// SetBasedOn notes the revision on which the arbiter evaluated the call.
+// SetBasedOn notes the revision on which the leader evaluated the call.
 func (s auditor) SetBasedOn(ctx context.Context, r protocol.Revision) { auditedCallOf(ctx).basedOn = r }
 
 // Commit commits a ledger entry together with its audit record, so that losing the leader leaves both or neither.

@@ -212,7 +212,7 @@ func (c *quickTerm) Ask(_ context.Context, ask leader.AdminRequest) (leader.Repl
 	if err != nil {
 		return leader.Reply{}, err
 	}
-	_, reply, after := c.stepPair(r, pair.AdminCall{Token: 1, Revision: ask.Revision, Epoch: ask.Epoch, Wish: ask.Wish})
+	_, reply, after := c.stepPair(r, pair.AdminCall{Token: 1, Revision: ask.Revision, Epoch: ask.Epoch, Request: ask.Request})
 	if reply.Refusal != nil {
 		return leader.Reply{}, reply.Refusal
 	}
@@ -232,7 +232,7 @@ func (c *quickTerm) Create(_ context.Context, spec pair.Create) (leader.Reply, e
 	return leader.Reply{Live: c.snapshotPair(result.Record), Created: true}, nil
 }
 
-func (c *quickTerm) Look(_ context.Context, nameOrID string) ([]leader.PairSnapshot, error) {
+func (c *quickTerm) ReadPairs(_ context.Context, nameOrID string) ([]leader.PairSnapshot, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if nameOrID != "" {
@@ -273,7 +273,7 @@ func (s quickSession) Heartbeat(hb leader.Heartbeat) bool {
 			a.Removed = append(a.Removed, sent.Pair)
 			continue
 		}
-		report := sent.Said
+		report := sent.State
 		report.Host, report.Member.Host, report.Start = s.agent.Host, s.agent.Host, s.agent.Start
 		report.Sequence, report.TermHeard = hb.Sequence, hb.TermHeard
 		_, _, r = s.term.stepPair(r, &pair.ReportReceived{Report: report, Receipt: quickNow})

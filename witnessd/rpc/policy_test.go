@@ -24,8 +24,8 @@ type overtaken struct {
 
 func (o *overtaken) currentTerm() (Term, <-chan struct{}) { return o, o.done }
 
-func (o *overtaken) Look(ctx context.Context, nameOrID string) ([]leader.PairSnapshot, error) {
-	all, err := o.quickTerm.Look(ctx, nameOrID)
+func (o *overtaken) ReadPairs(ctx context.Context, nameOrID string) ([]leader.PairSnapshot, error) {
+	all, err := o.quickTerm.ReadPairs(ctx, nameOrID)
 	if f := o.between; f != nil {
 		o.between = nil
 		f()

@@ -141,8 +141,8 @@ func (l *recordingTerm) Ask(_ context.Context, a leader.AdminRequest) (leader.Re
 	return leader.Reply{}, leader.ErrBusy
 }
 
-// TestLabelsReachArbiter: the arbiter receives the caller's labels, because a request can affect other pairs.
-func TestLabelsReachArbiter(t *testing.T) {
+// TestLabelsReachLeader: the leader receives the caller's labels, because a request can affect other pairs.
+func TestLabelsReachLeader(t *testing.T) {
 	l := &recordingTerm{quickTerm: &quickTerm{ledger: ledger.New()}}
 	o := l.serverOptions()
 	o.Leading = l.currentTerm

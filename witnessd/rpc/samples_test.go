@@ -18,8 +18,8 @@ type fleetTerm struct {
 	pairs []leader.PairSnapshot
 }
 
-func (f *fleetTerm) Look(context.Context, string) ([]leader.PairSnapshot, error) {
-	return slices.Clone(f.pairs), nil // the arbiter copies them too
+func (f *fleetTerm) ReadPairs(context.Context, string) ([]leader.PairSnapshot, error) {
+	return slices.Clone(f.pairs), nil // the leader copies them too
 }
 
 // BenchmarkTakeSamples measures one round of 5,000 pairs.

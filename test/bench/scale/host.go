@@ -323,22 +323,22 @@ func (h *host) handleAnswer(a link.Answer) {
 	for _, p := range a.Pairs {
 		n, _ := strconv.Atoi(p.Instance[len("db"):])
 		i := &h.instances[n]
-		news = news || i.pair != p.Pair || p.Says.Revision > i.last.Revision
+		news = news || i.pair != p.Pair || p.Message.Revision > i.last.Revision
 		i.pair = p.Pair
-		if p.Mute || p.Says.Revision < i.last.Revision {
+		if p.Mute || p.Message.Revision < i.last.Revision {
 			continue
 		}
-		if p.Says.Epoch != i.last.Epoch || i.last.Right != lease.RightLeased {
+		if p.Message.Epoch != i.last.Epoch || i.last.Right != lease.RightLeased {
 			i.lease = time.Time{}
 		}
-		if i.last.Epoch > 0 && i.last.Mirror == h.name && p.Says.Primary == h.name && i.missed != i.last.Epoch {
+		if i.last.Epoch > 0 && i.last.Mirror == h.name && p.Message.Primary == h.name && i.missed != i.last.Epoch {
 			h.stats.count(moved)
 		}
-		if p.Says.Epoch != i.last.Epoch {
+		if p.Message.Epoch != i.last.Epoch {
 			i.servingFrom = time.Time{}
 		}
-		i.last = p.Says
-		if ends := sent.Add(p.Says.Lease - p.Says.Timing.Guard); ends.After(now) && ends.After(i.lease) {
+		i.last = p.Message
+		if ends := sent.Add(p.Message.Lease - p.Message.Timing.Guard); ends.After(now) && ends.After(i.lease) {
 			i.lease = ends
 		}
 		promotes = h.promoteIfLeased(i, now) || promotes

@@ -64,9 +64,9 @@ func (s *state) sendCloneHeartbeats() {
 		s.cloneReports()
 	}
 	msg, partner := c.state.PartnerMessage(), c.of.other()
-	req := lease.PartnerRequest{Host: c.of.String(), Says: msg}
+	req := lease.PartnerRequest{Host: c.of.String(), Message: msg}
 	s.stepAgentWithReply(partner, req, survives, func(reply lease.PartnerMessage) {
-		s.cloneStep(lease.PartnerResponse{Sent: s.hostNow(), Host: partner.String(), Says: reply})
+		s.cloneStep(lease.PartnerResponse{Sent: s.hostNow(), Host: partner.String(), Message: reply})
 	})
 }
 

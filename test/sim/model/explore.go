@@ -290,7 +290,7 @@ func (s *state) actAsOperator() {
 	case s.record.Stage == pair.StageRestored:
 		for x := range s.count {
 			if h := s.hosts[x]; !h.known || h.file.Epoch == 0 {
-				s.stepLeader(pair.AdminCall{Wish: pair.WaiveEpochFileRequest{Host: hostID(x), By: "op"}})
+				s.stepLeader(pair.AdminCall{Request: pair.WaiveEpochFileRequest{Host: hostID(x), By: "op"}})
 			}
 		}
 	case s.needsForcedFailover():

@@ -9,18 +9,18 @@ import (
 
 // submitRequest performs an operator's action.
 func (s *state) submitRequest(v verb) {
-	body := func(b pair.Body) { s.stepLeader(pair.AdminCall{Wish: pair.CommandRequest{Body: b}}) }
+	body := func(b pair.Body) { s.stepLeader(pair.AdminCall{Request: pair.CommandRequest{Body: b}}) }
 	switch v {
 	case switchover:
-		s.stepLeader(pair.AdminCall{Wish: pair.SwitchoverRequest{By: "op"}})
+		s.stepLeader(pair.AdminCall{Request: pair.SwitchoverRequest{By: "op"}})
 	case force:
-		s.stepLeader(pair.AdminCall{Wish: pair.ForcedFailoverRequest{By: "op"}})
+		s.stepLeader(pair.AdminCall{Request: pair.ForcedFailoverRequest{By: "op"}})
 	case forceLoss:
-		s.stepLeader(pair.AdminCall{Wish: pair.ForcedFailoverRequest{By: "op", AcceptLoss: true}})
+		s.stepLeader(pair.AdminCall{Request: pair.ForcedFailoverRequest{By: "op", AcceptLoss: true}})
 	case forceOff:
 		s.forceOff()
 	case exchange:
-		s.stepLeader(pair.AdminCall{Wish: pair.ExchangeRequest{Host: s.replicaHost(), By: "op"}})
+		s.stepLeader(pair.AdminCall{Request: pair.ExchangeRequest{Host: s.replicaHost(), By: "op"}})
 	case forceReplica:
 		s.forceReplica()
 	case pause:
@@ -50,7 +50,8 @@ func validPolicy(lease time.Duration) pair.Policy {
 func (s *state) forceOff() {
 	primary := sideOf(string(s.record.Primary))
 	s.loseHost(primary)
-	s.stepLeader(pair.AdminCall{Wish: pair.ForcedFailoverRequest{By: "op", AcceptLoss: true, HostOff: s.record.Primary}})
+	forced := pair.ForcedFailoverRequest{By: "op", AcceptLoss: true, HostOff: s.record.Primary}
+	s.stepLeader(pair.AdminCall{Request: forced})
 	for _, i := range s.queue {
 		if i.kind == commit {
 			s.off = int8(primary)

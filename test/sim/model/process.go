@@ -38,7 +38,7 @@ func (s *state) processItem(i *item, d crashPoint) bool {
 			s.deferUntilThaw(i.host, i)
 			return d == survives
 		}
-		return s.stepAgent(i.host, lease.PartnerResponse{Sent: i.sent, Host: i.to.String(), Says: *i.partnerMsg}, d)
+		return s.stepAgent(i.host, lease.PartnerResponse{Sent: i.sent, Host: i.to.String(), Message: *i.partnerMsg}, d)
 	case exit:
 		if s.hosts[i.host].start != i.start {
 			return d == survives
@@ -182,7 +182,7 @@ func (s *state) applyCommand(i *item, entry pair.Term) (refused bool) {
 	if before.Right == pair.RightSole && !operator && !released {
 		s.violate("a sole right was superseded without an operator's request or a release")
 	}
-	if lost := s.missingWrites(sideOf(string(after.Primary))); lost != 0 && !body.Toll.LossMore {
+	if lost := s.missingWrites(sideOf(string(after.Primary))); lost != 0 && !body.Impact.LossMore {
 		s.violate("the promotion states no loss, but %v lacks acknowledged writes", after.Primary)
 	}
 	if body.Forced {
@@ -245,7 +245,7 @@ func (s *state) deliverPartnerRequest(i *item, d crashPoint) bool {
 		s.deferUntilThaw(x, i)
 		return d == survives
 	}
-	req := lease.PartnerRequest{Host: i.host.String(), Says: *i.partnerMsg}
+	req := lease.PartnerRequest{Host: i.host.String(), Message: *i.partnerMsg}
 	return s.stepAgentWithReply(x, req, d, func(r lease.PartnerMessage) {
 		s.enqueueItem(&item{kind: reply, host: i.host, to: x, start: i.start, sent: i.sent, partnerMsg: &r})
 	})
@@ -324,7 +324,7 @@ func (s *state) stepAgentWithReply(x side, ev lease.Event, d crashPoint, replies
 		case lease.SendPartner:
 			partner = true
 		case lease.ReplyPartner:
-			replies(act.Says)
+			replies(act.Message)
 		case lease.Note:
 			s.logf("%v: %s", x, act.Text)
 		}

@@ -79,7 +79,7 @@ func (s *state) addSpare(protection pair.Protection) {
 	s.hosts[third], s.owned[third] = &host{side: third, db: database{held: true, run: 1}}, true
 	s.startAgent(third)
 	spare := pair.Replica{Member: pair.Member{Host: hostID(third), Instance: "db"}, Spare: true}
-	s.stepLeader(pair.AdminCall{Wish: pair.CommandRequest{Body: pair.SetReplica{Replica: spare}}})
+	s.stepLeader(pair.AdminCall{Request: pair.CommandRequest{Body: pair.SetReplica{Replica: spare}}})
 }
 
 // placedMember puts the third host into a site of its own if site failover is on.
@@ -105,7 +105,7 @@ func (s *state) forceReplica() {
 		s.loseHost(sideOf(string(h)))
 	}
 	s.runSteps(4)
-	s.stepLeader(pair.AdminCall{Wish: pair.PromoteReplicaRequest{
+	s.stepLeader(pair.AdminCall{Request: pair.PromoteReplicaRequest{
 		Target: s.replicaHost(), AcceptLoss: true, HostsOff: off,
 	}})
 	if len(s.queue) > 0 {

@@ -300,7 +300,7 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 				if h := words[i].h.w.hosts[p.name]; h != nil && h.managed && !h.isMuted() {
 					h.replies = nil
 					h.measureLag(&words[i].msg)
-					h.step(lease.PartnerRequest{Host: a.name, Says: words[i].msg})
+					h.step(lease.PartnerRequest{Host: a.name, Message: words[i].msg})
 					if h.replies != nil {
 						replies = append(replies, partnerMessage{words[i].h, *h.replies})
 						if asker := words[i].h; asker.releasedAt > sentAt && h.replies.Epoch <= asker.released {
@@ -328,7 +328,7 @@ func (a *agent) handlePartnerReplies(partner string, replies []partnerMessage, s
 			if replies[i].msg.Epoch > 0 && partner == h.file.Peer.Host {
 				h.partnerAnswered = max(h.partnerAnswered, a.e.now-a.toWorldTime(a.now().Sub(sent)))
 			}
-			h.step(lease.PartnerResponse{Sent: sent, Host: partner, Says: replies[i].msg})
+			h.step(lease.PartnerResponse{Sent: sent, Host: partner, Message: replies[i].msg})
 		}
 	}
 }

@@ -126,7 +126,7 @@ func (w *world) checkDiscard(do lease.Do, d, primary *database) {
 	}
 }
 
-// logMarks stands in for the arbiter's batches.
+// logMarks stands in for the leader's batches.
 func (r *leadership) logMarks() {
 	all := r.e.now >= r.nextMarks
 	if all {

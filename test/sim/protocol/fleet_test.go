@@ -59,7 +59,7 @@ func (f *fleet) executeAction(r *leadership, id string, a campaign.Action) {
 	case campaign.Submit:
 		for i, w := range f.s.pairs {
 			if w.record.ID == a.Pair {
-				w.step(r.leaders[i], pair.AdminCall{Wish: a.Wish})
+				w.step(r.leaders[i], pair.AdminCall{Request: a.Request})
 			}
 		}
 	case campaign.Refresh:
@@ -202,7 +202,7 @@ func (r *leadership) observeFleet() admission.View {
 
 // admitRequest applies the rules beyond the pair to an operator's request.
 func (w *world) admitRequest(req pair.AdminRequest) *pair.Refusal {
-	return admission.Admit(w.leader.observeFleet(), w.leader.observePair(w), admission.Request{Wish: req}).Refusal()
+	return admission.Admit(w.leader.observeFleet(), w.leader.observePair(w), admission.Request{Request: req}).Refusal()
 }
 
 // startDue starts the drills and failbacks whose windows are open.

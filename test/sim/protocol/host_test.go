@@ -220,7 +220,7 @@ func (h *host) step(ev lease.Event) {
 		case lease.SendPartner:
 			h.schedulePartnerHeartbeats()
 		case lease.ReplyPartner:
-			msg := a.Says
+			msg := a.Message
 			h.replies = &msg
 		case lease.Note:
 			h.w.logf("%s: %s", h.name, a.Text)

@@ -124,7 +124,7 @@ func TestLongInterval(t *testing.T) {
 		{"a lost nudge is repeated", func(t *testing.T, w *world) {
 			w.useLongInterval(t)
 			w.cut("a", "w")
-			w.step(w.leader, pair.AdminCall{Wish: pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}})
+			w.step(w.leader, pair.AdminCall{Request: pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}})
 			w.run(100 * time.Millisecond)
 			w.heal("a", "w")
 			w.run(1200 * time.Millisecond)

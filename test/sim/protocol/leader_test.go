@@ -200,7 +200,7 @@ func (w *world) step(l *leader, ev pair.Event) {
 	record, idle := w.recordOf(l), !l.watch.Pending.Active
 	acts := l.work.Step(w, &record, &l.watch, ev, l.instant())
 	if call, ok := ev.(pair.AdminCall); ok && idle {
-		_, l.startsDrill = call.Wish.(pair.DrillRequest)
+		_, l.startsDrill = call.Request.(pair.DrillRequest)
 	}
 	l.startsDrill = l.startsDrill && l.watch.Pending.Active
 	if _, ok := ev.(*pair.ReportReceived); ok {
@@ -312,7 +312,7 @@ func (w *world) commitProposal(l *leader, p pair.Propose) {
 }
 
 // commitStaleProposal commits a deposed leader's command in the current term. This can happen if its node is
-// re-elected before its arbiter notices. The command must be refused (rule R6).
+// re-elected before its loop notices. The command must be refused (rule R6).
 func (w *world) commitStaleProposal(p pair.Propose) {
 	if w.stray == nil || !w.stray() {
 		return
@@ -400,7 +400,7 @@ func (r *leadership) handleHeartbeat(a *agent, reports []hostReport, sent lease.
 	})
 }
 
-// answerHeartbeat sends the arbiter's response to a confirmed heartbeat.
+// answerHeartbeat sends the leader's response to a confirmed heartbeat.
 func (r *leadership) answerHeartbeat(a *agent, reports []hostReport, receipt pair.Instant, sent lease.Instant, start int) {
 	answers := make([]answer, 0, len(reports))
 	muted := false

@@ -17,7 +17,7 @@ func TestMutantsOfOrders(t *testing.T) {
 			w.run(5 * time.Second)
 			var got *pair.Refusal
 			w.tokens[9] = func(r *pair.Refusal) { got = r }
-			w.step(w.leader, pair.AdminCall{Token: 9, Epoch: 1, Wish: pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"}})
+			w.step(w.leader, pair.AdminCall{Token: 9, Epoch: 1, Request: pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"}})
 			w.run(time.Second)
 			if got == nil || got.Reason != pair.ReasonStaleEpoch {
 				t.Errorf("a forced failover that names epoch 1 at epoch %d: %v", w.record.Epoch, got)

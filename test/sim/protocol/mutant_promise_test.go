@@ -147,7 +147,7 @@ func TestMutantsOfPromises(t *testing.T) {
 			from := w.now
 			for range 20 {
 				w.run(250 * time.Millisecond)
-				a.step(lease.PartnerResponse{Sent: a.now(), Host: "c", Says: lease.PartnerMessage{
+				a.step(lease.PartnerResponse{Sent: a.now(), Host: "c", Message: lease.PartnerMessage{
 					Pair: "p1", Epoch: 1, Primary: "a", Lease: 3 * time.Second,
 				}})
 			}

@@ -151,7 +151,7 @@ func TestMutantsOfOrder(t *testing.T) {
 		Automatic: true, Timing: timing, Longest: timing.Lease, Peer: file.Peer, Name: "p1", Lease: timing.Lease}
 	events := map[string]lease.Event{
 		"promotion": msg,
-		"later epoch, asked by the partner": lease.PartnerRequest{Host: "a", Says: lease.PartnerMessage{Pair: "p1", Epoch: 3, Primary: "a",
+		"later epoch, asked by the partner": lease.PartnerRequest{Host: "a", Message: lease.PartnerMessage{Pair: "p1", Epoch: 3, Primary: "a",
 			AskLease: true, Longest: timing.Lease}},
 	}
 	for name, ev := range events {

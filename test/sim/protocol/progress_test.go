@@ -68,7 +68,7 @@ func (w *world) blockedRepair() string {
 		}
 	}
 	for _, req := range requests {
-		call := pair.AdminCall{Wish: req}
+		call := pair.AdminCall{Request: req}
 		if repair := w.proposedRepair(free, call); repair != "" && w.proposedRepair(w.record, call) == "" {
 			return work + " blocks " + repair
 		}

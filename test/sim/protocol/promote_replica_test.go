@@ -62,8 +62,8 @@ func TestForcedPromotion(t *testing.T) {
 			w.loseNorth()
 			plan := pair.PlanReplicaPromotion(w.record, w.leader.watch, "s", w.witnessNow())
 			w.forceSouth(t)
-			if lost := uint64(len(w.forgiven)); plan.Further != "t" || plan.Toll.Log > lost || plan.Toll.Log < lost-2 ||
-				plan.Toll.Loss > 5*time.Second || plan.Toll.Loss < 3*time.Second {
+			if lost := uint64(len(w.forgiven)); plan.Further != "t" || plan.Impact.Log > lost || plan.Impact.Log < lost-2 ||
+				plan.Impact.Loss > 5*time.Second || plan.Impact.Loss < 3*time.Second {
 				t.Errorf("planned %+v; %d writes of 5s are lost", plan, lost)
 			}
 			w.wantRecovery(t)

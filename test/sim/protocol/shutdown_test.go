@@ -41,7 +41,7 @@ func (a *agent) shutDown(off func()) {
 // releaseTimeout stands in for campaign.CommitReleaseTimeout. No schedule lasts an hour, so drains are backdated.
 const releaseTimeout = 40 * time.Second
 
-// mirrorDrained is the arbiter's part of a drain.
+// mirrorDrained is the leader's part of a drain.
 func (e *env) mirrorDrained(r *pair.Record) bool {
 	if e.fleet == nil {
 		return false

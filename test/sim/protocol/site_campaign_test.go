@@ -120,7 +120,7 @@ func TestSiteFailoverCampaign(t *testing.T) {
 			from := w.now
 			w.startSiteCampaign(campaign.SiteFailover, "south")
 			meanwhile(w)
-			if c := w.waitForCampaign(t, limit); !c.Outcome.Done || c.Steps[0].Toll == nil {
+			if c := w.waitForCampaign(t, limit); !c.Outcome.Done || c.Steps[0].Impact == nil {
 				t.Fatalf("it ends with %+v and %+v", c.Outcome, c.Steps[0])
 			}
 			w.wantRecovery(t)

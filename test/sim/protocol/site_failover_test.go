@@ -153,7 +153,7 @@ func TestSiteFailover(t *testing.T) {
 		{"standby grants again after it reported no promise", func(t *testing.T, w *world) {
 			a := w.hosts["a"]
 			w.isolateHosts(north...)
-			request := lease.PartnerRequest{Host: "a", Says: a.state.PartnerMessage()}
+			request := lease.PartnerRequest{Host: "a", Message: a.state.PartnerMessage()}
 			waitForProposal[pair.StartProcedure](t, w)
 			w.hosts["s"].step(request) // delayed in the network
 			w.wantNoWrites(t, siteLimit)
@@ -251,7 +251,7 @@ func TestSiteFailover(t *testing.T) {
 			w.electLeader(election)
 			w.wantSiteFailover(t)
 			if c := w.record.Cost; c.Log < 100 || c.Log > uint64(len(w.forgiven)) || c.Loss != siteLimit || c.Outage < siteLimit {
-				t.Errorf("stated %+v; %d writes are lost", c.Toll, len(w.forgiven))
+				t.Errorf("stated %+v; %d writes are lost", c.Impact, len(w.forgiven))
 			}
 		}},
 		{"site lost during a switchover", func(t *testing.T, w *world) {

@@ -102,7 +102,7 @@ func TestSpare(t *testing.T) {
 			w.mustSubmit(t, pair.ForcedFailoverRequest{Target: "c", HostOff: "a", AcceptLoss: true})
 			w.waitFor(t, 10*time.Second, "c serves", w.hosts["c"].db.isOpen)
 			if cost := w.record.Cost; cost.Log == 0 || cost.Log > uint64(len(w.forgiven)) {
-				t.Errorf("stated %+v; %d writes are lost", cost.Toll, len(w.forgiven))
+				t.Errorf("stated %+v; %d writes are lost", cost.Impact, len(w.forgiven))
 			}
 			w.wantRecovery(t)
 		}},

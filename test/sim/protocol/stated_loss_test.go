@@ -181,7 +181,7 @@ func (w *world) checkStatedLoss(before, after *pair.Record) {
 	case c.Examined && len(p.lost) == 0 && w.hosts[string(c.Former)].db.damagedAt > 0:
 		// The former primary's disk had gone back, so the only evidence is gone.
 	default:
-		w.violate("stated loss: %+v, but %d writes and %d early ones of %v are lost", c.Toll, len(p.lost), len(p.early), span)
+		w.violate("stated loss: %+v, but %d writes and %d early ones of %v are lost", c.Impact, len(p.lost), len(p.early), span)
 	}
 	if c.LossMore && p.warned && len(p.early) > 0 {
 		w.counts["loss unknown after a warning"]++

@@ -104,7 +104,7 @@ func (w *world) submitRequest(req pair.AdminRequest) *pair.Refusal {
 		}
 	}
 	if got = w.admitRequest(req); got == nil {
-		w.step(w.leader, pair.AdminCall{Token: 7, Wish: req})
+		w.step(w.leader, pair.AdminCall{Token: 7, Request: req})
 	}
 	w.run(2 * commit)
 	delete(w.tokens, 7)

@@ -9,7 +9,7 @@ const (
 	clusterWatchFile  = "witnessd/cluster/watch.go"
 )
 
-// clusterMutants returns bugs in the vote for corosync clusters. The arbiter keeps R2 for pairs and clusters alike, so
+// clusterMutants returns bugs in the vote for corosync clusters. The leader keeps R2 for pairs and clusters alike, so
 // leaderMutants covers that rule.
 func clusterMutants() []mutant {
 	return []mutant{

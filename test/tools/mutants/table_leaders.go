@@ -1,7 +1,7 @@
 package main
 
 const (
-	arbiterFile = "witnessd/leader/arbiter.go"
+	runnerFile  = "witnessd/leader/runner.go"
 	confirmFile = "witnessd/leader/confirm.go"
 )
 
@@ -38,7 +38,7 @@ func leaderMutants() []mutant {
 			[]command{sim()}},
 		{"watch-survives-its-term", "R4", "A re-elected leader already knows all pairs and need not wait.",
 			[]edit{
-				{arbiterFile, `	t := newTerm(ctx, a.options, number, &a.steps)
+				{runnerFile, `	t := newTerm(ctx, a.options, number, &a.steps)
 `, `	t := newTerm(ctx, a.options, number, &a.steps)
 	for id, w := range a.kept {
 		if d := t.pairs[id]; d != nil {
@@ -47,14 +47,14 @@ func leaderMutants() []mutant {
 		}
 	}
 `},
-				{arbiterFile, `	t.close()
+				{runnerFile, `	t.close()
 `, `	t.close()
 	a.kept = map[pair.ID]pair.Watch{}
 	for id, d := range t.pairs {
 		a.kept[id] = d.watch
 	}
 `},
-				{arbiterFile, `	options Options
+				{runnerFile, `	options Options
 	steps `, `	options Options
 	kept    map[pair.ID]pair.Watch
 	steps `},

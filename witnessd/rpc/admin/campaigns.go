@@ -52,7 +52,7 @@ func (s *Service) ExplainCampaign(
 	return &witnessv1.ExplainCampaignResponse{Campaign: m}, nil
 }
 
-// StartCampaign records a new campaign, which the arbiter then runs.
+// StartCampaign records a new campaign, which the leader then runs.
 func (s *Service) StartCampaign(
 	ctx context.Context, req *witnessv1.StartCampaignRequest,
 ) (*witnessv1.StartCampaignResponse, error) {
@@ -321,7 +321,7 @@ func (s *Service) stepMessage(c campaign.Campaign, step campaign.Step) *witnessv
 	if step.Replica {
 		m.Replica = new(true)
 	}
-	if t := step.Toll; t != nil {
+	if t := step.Impact; t != nil {
 		primary, _ := r.Member(r.Primary)
 		m.Loss = &witnessv1.CampaignLoss{Time: durationpb.New(t.Loss), Log: t.Log, Engine: primary.Engine}
 	}

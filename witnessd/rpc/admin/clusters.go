@@ -95,7 +95,7 @@ func (s *Service) clusterMessages(all []leader.ClusterSnapshot) (list []*witness
 	return list
 }
 
-// changeCluster passes a request to the arbiter and waits for the result.
+// changeCluster passes a request to the leader and waits for the result.
 func (s *Service) changeCluster(ctx context.Context, q leader.ClusterRequest) (*witnessv1.Cluster, error) {
 	if bad := limits.CheckName("cluster name", q.Cluster); bad != nil {
 		return nil, s.Refuse(bad, q.Cluster)

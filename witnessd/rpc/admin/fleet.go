@@ -41,10 +41,10 @@ func (s *Service) observeFleet(ctx context.Context) admission.View {
 }
 
 // previewAdmission is the dry run of an operator's request.
-func previewAdmission(v admission.View, live leader.PairSnapshot, wish pair.AdminRequest) admission.Decision {
+func previewAdmission(v admission.View, live leader.PairSnapshot, request pair.AdminRequest) admission.Decision {
 	v.Now = live.Now
 	v.RunsScript = func(host pair.HostID) bool { return slices.Contains(live.Scripted, host) }
-	return admission.Admit(v, campaign.Pair{Record: live.Record, Watch: live.Watch}, admission.Request{Wish: wish})
+	return admission.Admit(v, campaign.Pair{Record: live.Record, Watch: live.Watch}, admission.Request{Request: request})
 }
 
 // explainAdmission adds the rules beyond the pair to one of its verdicts.

@@ -20,8 +20,8 @@ func (s *Service) readPairs(ctx context.Context, nameOrID string) ([]leader.Pair
 	o, err := s.CurrentTerm()
 	if err == nil {
 		var all []leader.PairSnapshot
-		if all, err = o.Look(ctx, nameOrID); err == nil && s.learnNodePlaces(ctx, all) {
-			all, err = o.Look(ctx, nameOrID)
+		if all, err = o.ReadPairs(ctx, nameOrID); err == nil && s.learnNodePlaces(ctx, all) {
+			all, err = o.ReadPairs(ctx, nameOrID)
 		}
 		if err == nil {
 			return all, nil
@@ -40,12 +40,12 @@ type changeRequest interface {
 	GetExpectedRevision() uint64
 }
 
-// submitChange passes an admin request to the arbiter and waits for the result. read is the record on which the request
+// submitChange passes an admin request to the leader and waits for the result. read is the record on which the request
 // is based; if it is zero, the expected revision in req applies.
 func (s *Service) submitChange(
-	ctx context.Context, req changeRequest, read pair.Record, wish pair.AdminRequest,
+	ctx context.Context, req changeRequest, read pair.Record, request pair.AdminRequest,
 ) (_ *witnessv1.Pair, procedure string, _ error) {
-	a := leader.AdminRequest{Pair: req.GetPair(), Revision: protocol.Revision(req.GetExpectedRevision()), Wish: wish,
+	a := leader.AdminRequest{Pair: req.GetPair(), Revision: protocol.Revision(req.GetExpectedRevision()), Request: request,
 		Limits: backend.CallerOf(ctx).Identity.Labels}
 	if read.ID != "" {
 		a.Pair = string(read.ID)
@@ -61,7 +61,7 @@ func (s *Service) submitChange(
 	if err := s.checkByAndReason(req.GetBy(), reason); err != nil {
 		return nil, "", err
 	}
-	if r, _ := s.FindRecord(a.Pair); !s.accessOf(ctx).CoversRequest(r, wish) {
+	if r, _ := s.FindRecord(a.Pair); !s.accessOf(ctx).CoversRequest(r, request) {
 		return nil, "", s.denyAccess(ctx, "a host or an instance that is not a replica of the pair")
 	}
 	t, err := s.CurrentTerm()
@@ -351,16 +351,16 @@ func (s *Service) ReplaceMirror(
 	if bad := checkMemberSpec(member); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
-	var wish pair.AdminRequest = pair.CommandRequest{Body: pair.ReplaceMirror{Member: member, By: req.GetBy()}}
+	var request pair.AdminRequest = pair.CommandRequest{Body: pair.ReplaceMirror{Member: member, By: req.GetBy()}}
 	r, _ := s.FindRecord(req.GetPair()) // if the host's role changes meanwhile, either request is refused
 	if c, ok := r.Replicas.Find(member.Host); ok {
 		if member.Instance != "" && member.Instance != c.Instance {
 			return nil, s.Refuse(&pair.Refusal{Reason: pair.ReasonBadSpec, Do: "omit the instance",
 				Detail: fmt.Sprintf("the replica on %s is instance %s, not %s", c.Host, c.Instance, member.Instance)}, r.Name)
 		}
-		wish = pair.ExchangeRequest{Host: c.Host, By: req.GetBy()}
+		request = pair.ExchangeRequest{Host: c.Host, By: req.GetBy()}
 	}
-	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, wish)
+	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, request)
 	if err != nil {
 		return nil, err
 	}

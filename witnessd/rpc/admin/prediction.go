@@ -122,7 +122,7 @@ func isParticipating(n *witnessv1.NodeStatus) bool {
 	return n.GetLeader() || (n.GetLastContact() != nil && n.GetLastContact().AsDuration() < nodeContactTimeout)
 }
 
-// Nodes returns the nodes as the leader knows them from Raft. It makes no calls, so the arbiter may wait for it.
+// Nodes returns the nodes as the leader knows them from Raft. It makes no calls, so the leader may wait for it.
 func (s *Service) Nodes() []pair.Node {
 	return s.toNodes(s.listMembers(s.Group.Status()))
 }

@@ -141,7 +141,7 @@ func (s *Service) certWarnings(ctx context.Context) []string {
 	if err != nil {
 		return nil
 	}
-	all, err := o.Look(ctx, "")
+	all, err := o.ReadPairs(ctx, "")
 	if err != nil {
 		return nil // the lost quorum is reported instead
 	}

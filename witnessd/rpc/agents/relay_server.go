@@ -29,7 +29,7 @@ type inboundRelay struct {
 	ready chan struct{} // capacity 1: signals a non-empty batch
 }
 
-// inboundResponse is a queued response. The sending goroutine converts it, to keep that work off the arbiter's
+// inboundResponse is a queued response. The sending goroutine converts it, to keep that work off the leader's
 // loop.
 type inboundResponse struct {
 	session *inboundSession

@@ -1,7 +1,7 @@
 // Package agents implements AgentService and RelayService, which carry heartbeats to the leader and answers back.
 //
 // Every node accepts agent sessions (stream.go). A receiver converts each heartbeat (receiver.go) and passes it to the
-// current route (route.go). On the leader that is the arbiter's term. On a follower it is a relay, which multiplexes
+// current route (route.go). On the leader that is its own term. On a follower it is a relay, which multiplexes
 // all sessions onto one stream to the leader (relay_client.go, relay_server.go). Answers return through the session's
 // outbox (session.go).
 package agents

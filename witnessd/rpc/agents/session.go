@@ -37,7 +37,7 @@ type session struct {
 }
 
 // outbox holds a session's unsent responses. The sending goroutine converts them, to keep that work off the
-// arbiter's loop.
+// leader's loop.
 type outbox struct {
 	answers       []answer
 	nudge         bool

@@ -33,7 +33,7 @@ const (
 // Domain is the domain of the witness's ErrorInfo details.
 const Domain = "witnessd"
 
-// Reasons of the API layer, in addition to those of packages pair and arbiter.
+// Reasons of the API layer, in addition to those of packages pair and leader.
 const (
 	ReasonNoLeader          pair.Reason = "NO_LEADER"       // nothing was changed; retry
 	ReasonNotLeader         pair.Reason = "NOT_LEADER"      // between nodes: nothing was changed; try another

@@ -15,7 +15,7 @@ type Term interface {
 	Join(agent leader.Agent, out leader.Sender) leader.Session
 	Ask(ctx context.Context, ask leader.AdminRequest) (leader.Reply, error)
 	Create(ctx context.Context, spec pair.Create) (leader.Reply, error)
-	Look(ctx context.Context, nameOrID string) ([]leader.PairSnapshot, error)
+	ReadPairs(ctx context.Context, nameOrID string) ([]leader.PairSnapshot, error)
 	Present(ctx context.Context) (map[pair.HostID]bool, error)
 }
 

@@ -178,7 +178,7 @@ func toReport(m *witnessv1.PairReport) (leader.Report, *pair.Refusal) {
 	sanitizeReport(m)
 	return leader.Report{
 		Pair: pair.ID(m.GetPair()), Hooks: toHooks(m.GetHooks()), Program: toProgram(m.GetProgram()),
-		SettingsCheck: toSettingsCheckResult(m.GetSettingsCheck()), Said: toPairReport(m),
+		SettingsCheck: toSettingsCheckResult(m.GetSettingsCheck()), State: toPairReport(m),
 	}, nil
 }
 
@@ -247,7 +247,7 @@ func displayTrimmer() limits.Trimmer {
 		MaxItems: limits.MaxList}
 }
 
-// FromAnswer converts the arbiter's answer for the agent on host.
+// FromAnswer converts the leader's answer for the agent on host.
 func FromAnswer(host pair.HostID, a leader.Answer) *witnessv1.Answer {
 	m := &witnessv1.Answer{Sequence: a.Sequence, Term: uint64(a.Term), HighestSequence: a.HighestSequence}
 	if a.ReportInterval > 0 {

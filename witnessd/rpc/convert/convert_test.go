@@ -186,16 +186,16 @@ func TestReports(t *testing.T) {
 		t.Fatal(bad)
 	}
 	// These are the session's and the heartbeat's.
-	got.Said.Host, got.Said.Start, got.Said.Sequence, got.Said.TermHeard = "a", "1", 1, 1
-	got.Said.Incarnation, got.Said.Address, got.Said.Interval = "i", "192.0.2.1", time.Second
-	got.Said.Drained = true                            // the leader's
-	got.Said.Engine.Stopped = !got.Said.Engine.Stopped // the opposite of its field
+	got.State.Host, got.State.Start, got.State.Sequence, got.State.TermHeard = "a", "1", 1, 1
+	got.State.Incarnation, got.State.Address, got.State.Interval = "i", "192.0.2.1", time.Second
+	got.State.Drained = true                             // the leader's
+	got.State.Engine.Stopped = !got.State.Engine.Stopped // the opposite of its field
 	// The other warnings rule this out.
-	got.Said.Engine.Durability.OnlyUnlogged = !got.Said.Engine.Durability.OnlyUnlogged
+	got.State.Engine.Durability.OnlyUnlogged = !got.State.Engine.Durability.OnlyUnlogged
 	if names := zeroFields(reflect.ValueOf(got), "Report"); len(names) > 0 {
 		t.Errorf("%v are not converted", names)
 	}
-	shown := DisplayReport(got.Pair, got.Said)
+	shown := DisplayReport(got.Pair, got.State)
 	want := proto.CloneOf(sent)
 	addWarning(want.GetEngine(), want.GetRisks().GetWarnings()[0])
 	want.Hooks, want.Risks, want.SettingsCheck = nil, nil, nil
@@ -211,11 +211,11 @@ func TestReports(t *testing.T) {
 	for _, bad := range [][]string{{"site"}, {"site=a,rack=4"}, {"host=db1"}, {"rack=4", "rack=5"}} {
 		odd := proto.CloneOf(sent)
 		odd.Member.Place = bad
-		if r, refusal := toReport(odd); refusal != nil || r.Said.Member.Place != "" || r.Said.Member.Engine == "" {
-			t.Errorf("an agent in %q: %v, %+v", bad, refusal, r.Said.Member)
+		if r, refusal := toReport(odd); refusal != nil || r.State.Member.Place != "" || r.State.Member.Engine == "" {
+			t.Errorf("an agent in %q: %v, %+v", bad, refusal, r.State.Member)
 		}
 	}
-	other := DisplayReport("another pair", got.Said)
+	other := DisplayReport("another pair", got.State)
 	if !other.GetOtherRight() || other.GetEpoch() != 0 || other.GetPair() != "another pair" || other.GetEngine() == nil {
 		t.Errorf("of another pair it is shown as %v", other)
 	}
@@ -409,7 +409,7 @@ func TestNoDurationIsLeftOut(t *testing.T) {
 		t.Fatal(bad)
 	}
 	for _, id := range []pair.ID{"p", "another"} {
-		m := DisplayReport(id, r.Said)
+		m := DisplayReport(id, r.State)
 		if m.GetLongestLease() == nil || m.GetPromise() == nil || m.GetServesFor() == nil {
 			t.Errorf("pair %s: %v", id, m)
 		}

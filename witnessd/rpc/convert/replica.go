@@ -124,7 +124,7 @@ func firstBlocker(v pair.Verdict) *witnessv1.Precondition {
 func FromPromotion(plan pair.ReplicaPromotion, blocked *pair.Refusal) *witnessv1.ExplainPromotionResponse {
 	m := &witnessv1.ExplainPromotionResponse{
 		Mirror: string(plan.Mirror), Further: string(plan.Further), Unreachable: FromHostIDs(plan.Unreachable),
-		Loss: durationpb.New(plan.Toll.Loss), Log: plan.Toll.Log, LossLimit: optionalDuration(plan.LossLimit),
+		Loss: durationpb.New(plan.Impact.Loss), Log: plan.Impact.Log, LossLimit: optionalDuration(plan.LossLimit),
 	}
 	if blocked != nil {
 		m.Blocked = &witnessv1.Precondition{

@@ -40,8 +40,8 @@ func TestReplicaState(t *testing.T) {
 			Lag:    &witnessv1.ReplicaLag{Replayed: durationpb.New(time.Second)},
 			Engine: &witnessv1.EngineState{Following: true, Promotable: true, Position: 950, Replayed: 950},
 		})
-		report.Said.Host, report.Said.Start = "c", "1"
-		w, _ := pair.Step(r, pair.NewWatch(r, 1, now), &pair.ReportReceived{Report: report.Said, Receipt: now}, now)
+		report.State.Host, report.State.Start = "c", "1"
+		w, _ := pair.Step(r, pair.NewWatch(r, 1, now), &pair.ReportReceived{Report: report.State, Receipt: now}, now)
 		m := FromLive(leader.PairSnapshot{Record: r, Watch: w, Now: now.Add(tt.age)}, nil).GetReplicas()[0]
 		got := state{m.GetReplicating(), m.GetLag() != nil, m.Behind != nil, m.GetUsable()}
 		if got != tt.want || m.GetBehind() != 0 || m.GetUsable() != (m.GetBlocked() == nil) {

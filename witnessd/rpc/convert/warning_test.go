@@ -81,11 +81,11 @@ func TestRisksAreShownButRefuseNothing(t *testing.T) {
 		}
 		for range 2 { // a heartbeat may repeat the previous message
 			r, bad := toReport(m)
-			if e := r.Said.Engine; bad != nil || e.Critical != "" || e.Warning != "" || (e.Risk != "") != c.atRisk {
+			if e := r.State.Engine; bad != nil || e.Critical != "" || e.Warning != "" || (e.Risk != "") != c.atRisk {
 				t.Errorf("%s: got %+v, %v; want a risk: %t, and nothing else", name, e, bad, c.atRisk)
 			}
 			var shown string
-			for _, w := range DisplayReport("id", r.Said).GetEngine().GetWarnings() {
+			for _, w := range DisplayReport("id", r.State).GetEngine().GetWarnings() {
 				shown += w.GetHost() + " " + w.GetCode()
 			}
 			if want := "db1 " + c.code; shown != want && (c.code != "" || shown != "") {
@@ -101,7 +101,7 @@ func TestSickLinkOrCPUIsARiskThatRefusesNoSwitchover(t *testing.T) {
 		r, bad := toReport(&witnessv1.PairReport{
 			Pair: "id", Member: &witnessv1.Member{Host: "db1"}, Engine: &witnessv1.EngineState{Warnings: []*witnessv1.Warning{w}},
 		})
-		if e := r.Said.Engine; bad != nil || e.Critical != "" || e.Risk != code {
+		if e := r.State.Engine; bad != nil || e.Critical != "" || e.Risk != code {
 			t.Errorf("%s: got %+v, %v", code, e, bad)
 		}
 	}

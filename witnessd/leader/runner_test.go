@@ -109,7 +109,7 @@ func TestNotProposedIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		c.log.set(func() { c.log.fail = fmt.Errorf("%w: handing over", leader.ErrNotProposed) })
-		_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: pair.SwitchoverRequest{By: "me"}})
+		_, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Request: pair.SwitchoverRequest{By: "me"}})
 		if !errors.Is(err, leader.ErrBusy) {
 			t.Errorf("ask: %v, want %v", err, leader.ErrBusy)
 		}
@@ -312,7 +312,7 @@ func TestAgentLearnsOfRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, o, a, b := newArmedPair(t)
 		id := a.id
-		reply, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Wish: pair.RemoveRequest{By: "me"}})
+		reply, err := o.Ask(t.Context(), leader.AdminRequest{Pair: "sales", Request: pair.RemoveRequest{By: "me"}})
 		if err != nil || reply.Procedure == "" {
 			t.Fatalf("remove: %+v, %v", reply, err)
 		}
@@ -330,7 +330,7 @@ func TestAgentLearnsOfRemoval(t *testing.T) {
 		if r := c.readPair(o, string(id)).Record; r.Stage != pair.StageRemoved {
 			t.Errorf("stage %v, want removed", r.Stage)
 		}
-		_, err = o.Ask(t.Context(), leader.AdminRequest{Pair: string(id), Wish: pair.RemoveRequest{By: "me"}})
+		_, err = o.Ask(t.Context(), leader.AdminRequest{Pair: string(id), Request: pair.RemoveRequest{By: "me"}})
 		wantRefusal(t, err, pair.ReasonRemoved)
 		// The name and the instances are free again, and the new pair ignores reports on the old one.
 		if r := c.createPair(o); r.ID == id {

@@ -29,7 +29,7 @@ var (
 	ErrUnknownPair = errors.New("no such pair")
 )
 
-// Log is the replicated log, as the arbiter uses it.
+// Log is the replicated log, as the leader uses it.
 type Log interface {
 	// Propose returns the ledger's result once the entry is applied on this node. An error that does not
 	// wrap ErrNotProposed means that the outcome is unknown.
@@ -57,7 +57,7 @@ type Observer interface {
 	PutOff(kind string)
 }
 
-// Options configure an Arbiter. Nodes, CheckNodes, ChangesAtOnce, Fence, Observer and Logger are optional.
+// Options configure a Runner. Nodes, CheckNodes, ChangesAtOnce, Fence, Observer and Logger are optional.
 type Options struct {
 	Log    Log
 	Ledger *ledger.Ledger
@@ -82,8 +82,8 @@ type Options struct {
 	Logger   *slog.Logger
 }
 
-// Arbiter decides for at most one term at a time.
-type Arbiter struct {
+// Runner decides for at most one term at a time.
+type Runner struct {
 	options Options
 	steps   atomic.Uint64
 
@@ -92,8 +92,8 @@ type Arbiter struct {
 	changed chan struct{} // closed when term changes
 }
 
-// New returns an arbiter that does not lead.
-func New(o Options) *Arbiter {
+// New returns a Runner that does not lead.
+func New(o Options) *Runner {
 	if o.Observer == nil {
 		o.Observer = nopObserver{}
 	}
@@ -101,13 +101,13 @@ func New(o Options) *Arbiter {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Arbiter{options: o, changed: make(chan struct{})}
+	return &Runner{options: o, changed: make(chan struct{})}
 }
 
 // Serve runs one term, and returns nil when ctx ends or the leadership is lost. It must be called after the
 // term's barrier was applied to the ledger, and never concurrently. After an error this node still leads but
 // makes no decisions, so the caller should transfer the leadership.
-func (a *Arbiter) Serve(ctx context.Context, number pair.Term) error {
+func (a *Runner) Serve(ctx context.Context, number pair.Term) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	t := newTerm(ctx, a.options, number, &a.steps)
@@ -121,7 +121,7 @@ func (a *Arbiter) Serve(ctx context.Context, number pair.Term) error {
 	return err
 }
 
-func (a *Arbiter) setTerm(t *Term) {
+func (a *Runner) setTerm(t *Term) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.term = t
@@ -130,7 +130,7 @@ func (a *Arbiter) setTerm(t *Term) {
 }
 
 // Term returns the term that this node leads, or nil, and a channel that is closed when that changes.
-func (a *Arbiter) Term() (*Term, <-chan struct{}) {
+func (a *Runner) Term() (*Term, <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.term, a.changed
@@ -138,7 +138,7 @@ func (a *Arbiter) Term() (*Term, <-chan struct{}) {
 
 // Steps counts the work of the loops of all terms. While a term runs, it rises at least once a second, however busy or
 // idle the loop is, unless the loop is stuck.
-func (a *Arbiter) Steps() uint64 { return a.steps.Load() }
+func (a *Runner) Steps() uint64 { return a.steps.Load() }
 
 // nopObserver is the default Observer.
 type nopObserver struct{}

@@ -35,7 +35,11 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		c.Body = b
 	case pair.Note:
 		if b.Impact != nil && !t.Ledger.SupportsDiscard() {
-			b.Impact = omitDiscarded(*b.Impact)
+			impact := *b.Impact
+			if impact.Outage <= ps.record.Policy.RTO { // Only the event of a missed RTO states an outage's loss.
+				impact.Discarded = ""
+			}
+			b.Impact = omitDiscarded(impact)
 		}
 		c.Body = b
 	case pair.Promote:

@@ -230,6 +230,18 @@ func TestOnlyANewLookProvesThatNothingWasDiscarded(t *testing.T) {
 	}
 }
 
+func TestHandoverWithoutSwitchoverNamesUnloggedTables(t *testing.T) {
+	l := leaderWithLocalData(t, pair.LocalData{})
+	warn := func(r *pair.Report) { r.Engine.Durability.Add("unlogged_tables", false, "") }
+	l.sendReport("a", withLocalData(filledTable), warn)
+	l.sendReport("a", withLocalData(filledTable), warn, withRelease(true))
+	l.sendReport("b", partnerReleased(true))
+	l.wantEpoch("b", 2)
+	if c := l.r.Cost; !c.OnlyUnlogged || !strings.Contains(c.Discarded, "shop.public.cart") {
+		t.Errorf("cost %+v", c)
+	}
+}
+
 func TestOlderAgentProvesNothingAboutDiscards(t *testing.T) {
 	for engine, want := range map[string]string{"postgres": unreported, "mariadb": ""} {
 		l := armedLeader(t)

@@ -354,7 +354,8 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	}
 	l := w.lossIfPromoted(&r, r.Mirror, now)
 	isSwitchover := r.Procedure != nil && r.Procedure.Kind == KindSwitchover
-	if isSwitchover || l.proof == provedByHandover {
+	hasHandedOver := l.proof == provedByHandover || l.doubt.onlyUnlogged
+	if isSwitchover || hasHandedOver {
 		w.addDiscarded(&r, b.Impact, l)
 	}
 	if !b.Impact.OnlyUnlogged {

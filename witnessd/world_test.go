@@ -95,7 +95,7 @@ func (w *world) nodeConfig(id string) witnessd.Config {
 		c.Authority = w.pki.signs
 	}
 	c.Node, c.Webhooks = id, w.hooks
-	c.Place = protocol.Place{"site": "north", "hypervisor": "esx-" + protocol.PlaceName(id[1:])}
+	c.Place = protocol.Place{"site": "north", "hypervisor": "esx-" + id[1:]}
 	switch id {
 	case "n1":
 		c.Place["power"] = "1"

@@ -12,17 +12,14 @@ import (
 // MaxPlaceKeys is the maximum number of keys in a Place.
 const MaxPlaceKeys = 8
 
-// Place holds topology labels by key.
-type Place map[string]PlaceName
-
-// PlaceName is a label value, exactly as typed: 04 and 1.10 are rack names, not numbers.
-type PlaceName string
+// Place holds topology labels by key. A value is exactly as typed: 04 and 1.10 are rack names, not numbers.
+type Place map[string]string
 
 // Texts returns the labels as sorted KEY=VALUE strings, the form used in the API.
 func (p Place) Texts() []string {
 	texts := make([]string, 0, len(p))
 	for key, value := range p {
-		texts = append(texts, key+"="+string(value))
+		texts = append(texts, key+"="+value)
 	}
 	slices.Sort(texts)
 	return texts

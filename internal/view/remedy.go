@@ -216,12 +216,7 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 		return doctor(fmt.Sprintf("%s reports more data than %s, so accept no loss on %[2]s; "+
 			"fix what keeps %[1]s from being promoted: %[3]s", host, other, e.GetNotPromotable()))
 	case protocol.AdviseFixBestCopy:
-		if isDelayed(FindReplica(p, host)) {
-			return NextStep{Text: "back up the data of " + host + ": it is the best copy, but a delayed replica cannot " +
-				"be promoted"}
-		}
-		return NextStep{Text: "make " + host + ", the best copy, promotable and then promote it; it " +
-			cmp.Or(promotionObstacle(p, findCopy(p, host)), "would be refused now")}
+		return fixBestCopyStep(p, host)
 	case protocol.AdviseFixReclone:
 		return NextStep{Text: "to keep the data of " + p.GetPrimary() + ", first remove what keeps " + host +
 			" from being recloned; the refusal of witnessctl pair reclone names it"}
@@ -251,6 +246,15 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	default:
 		return NextStep{}
 	}
+}
+
+func fixBestCopyStep(p *witnessv1.Pair, host string) NextStep {
+	if isDelayed(FindReplica(p, host)) {
+		return NextStep{Text: "back up the data of " + host + ": it is the best copy, but a delayed replica cannot " +
+			"be promoted"}
+	}
+	return NextStep{Text: "make " + host + ", the best copy, promotable and then promote it; it " +
+		cmp.Or(promotionObstacle(p, findCopy(p, host)), "would be refused now")}
 }
 
 func describeRefusedStart(p *witnessv1.Pair, s *witnessv1.AdviceStep) string {

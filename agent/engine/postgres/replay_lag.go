@@ -63,18 +63,24 @@ type replaySample struct {
 	paused             bool
 }
 
+// resetIfRestarted forgets what was seen of an earlier run of the server.
+func (s *replayState) resetIfRestarted(run string) {
+	if s.run == run {
+		return
+	}
+	s.run = run
+	s.replayed = 0
+	s.moved = clock.Now()
+	s.idle = 0
+	s.replays = pgwal.ReplayRate{}
+	s.goal = 0
+	s.stalled = ""
+}
+
 // observeReplay fills in how long a promotion would take, or why it is impossible.
 func (e *Engine) observeReplay(ctx context.Context, r *postmaster.Run, sample replaySample, state *engine.State) error {
 	s := &e.replay
-	if s.run != r.ID {
-		s.run = r.ID
-		s.replayed = 0
-		s.moved = clock.Now()
-		s.idle = 0
-		s.replays = pgwal.ReplayRate{}
-		s.goal = 0
-		s.stalled = ""
-	}
+	s.resetIfRestarted(r.ID)
 	left := int64(max(sample.received, sample.replayed) - sample.replayed)
 	if sample.replayed != s.replayed || left == 0 {
 		s.replayed = sample.replayed

@@ -209,18 +209,25 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 			e.Why = "the request was sent, and it is not known whether it was accepted"
 		}
 	}
-	if s, ok := errors.AsType[*watchLostError](err); ok {
-		if errors.Is(err, errWaitExpired) {
-			e.Code, e.Why = exitUnreached, errWaitExpired.Error()
-		}
-		if e.Code == exitRefused { // only the watch was refused, not the procedure
-			e.Code = exitUnreached
-		}
-		if e.Why != "" {
-			e.Why = "; " + e.Why
-		}
-		e.Why = s.Error() + e.Why
-		e.Do = "keep watching: " + s.resumeCommand
+	if lost, ok := errors.AsType[*watchLostError](err); ok {
+		return describeLostWatch(e, lost, err)
 	}
+	return e
+}
+
+// describeLostWatch amends the description of err, which ended the watch of a procedure that may still run.
+func describeLostWatch(e output.ErrorDocument, lost *watchLostError, err error) output.ErrorDocument {
+	if errors.Is(err, errWaitExpired) {
+		e.Code = exitUnreached
+		e.Why = errWaitExpired.Error()
+	}
+	if e.Code == exitRefused { // only the watch was refused, not the procedure
+		e.Code = exitUnreached
+	}
+	if e.Why != "" {
+		e.Why = "; " + e.Why
+	}
+	e.Why = lost.Error() + e.Why
+	e.Do = "keep watching: " + lost.resumeCommand
 	return e
 }

@@ -16,7 +16,7 @@ import (
 // fence has its own timer for safety deadlines.
 const maxSleep = 500 * time.Millisecond
 
-// ticksToSettle limits the follow-up steps after one event. No case in hold's tests needs more.
+// ticksToSettle limits the follow-up steps after one event. No case in lease's tests needs more.
 const ticksToSettle = 3
 
 // event is an input of the loop; see handleEvent.

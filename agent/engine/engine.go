@@ -22,7 +22,7 @@ import (
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 )
 
-// Instance state that is shared with package hold.
+// Instance state that is shared with package lease.
 type (
 	// Role is the instance's replication role.
 	Role = lease.Role

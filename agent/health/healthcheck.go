@@ -215,7 +215,7 @@ func explainNoReplicas(kind string) string {
 	return fmt.Sprintf("engine %s supports only a primary and its mirror, without replicas or strict commits", kind)
 }
 
-// toObservation converts an engine's state to hold's input, including the display-only fields.
+// toObservation converts an engine's state to lease's input, including the display-only fields.
 func toObservation(st engine.State, began lease.Instant) lease.Observation {
 	e := lease.Observation{
 		Began: began, Running: st.Running, Run: st.Run, SystemID: st.SystemID, Role: st.Role, Commits: st.Commits,

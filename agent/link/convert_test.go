@@ -159,7 +159,7 @@ func visitLeaves(v reflect.Value, path string, visit func(field string, v reflec
 	}
 }
 
-// TestNoFieldOfAReportIsForgotten: a field that is added to hold's report must be converted.
+// TestNoFieldOfAReportIsForgotten: a field that is added to lease's report must be converted.
 func TestNoFieldOfAReportIsForgotten(t *testing.T) {
 	var p PairReport
 	visitLeaves(reflect.ValueOf(&p).Elem(), "", func(field string, v reflect.Value) {

@@ -28,7 +28,7 @@ func advised(steps ...*witnessv1.AdviceStep) func(*witnessv1.Pair) {
 	return func(p *witnessv1.Pair) { p.Advice = &witnessv1.Advice{Steps: steps} }
 }
 
-// TestEveryStepIsWorded takes the codes from the source of package advice, so that a new one cannot be forgotten.
+// TestEveryStepIsWorded takes the codes from the source of package protocol, so that a new one cannot be forgotten.
 func TestEveryStepIsWorded(t *testing.T) {
 	source, err := os.ReadFile("../protocol/advice.go")
 	if err != nil {

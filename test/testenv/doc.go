@@ -1,3 +1,3 @@
-// Package testenv gives tests what they need of the machine: ports, scratch directories, polling, and frozen processes and
-// files.
+// Package testenv gives tests what they need of the machine: ports, scratch directories, polling, and frozen
+// processes and files.
 package testenv

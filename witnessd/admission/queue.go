@@ -3,7 +3,7 @@ package admission
 import "github.com/witnessd/witnessd/witnessd/pair"
 
 // This file orders the leader's work and limits how much of it is in flight. It is the second of the two load
-// controls; package reporting is the first. Work is taken in this order:
+// controls; package timing is the first. Work is taken in this order:
 //
 //  1. heartbeats of primaries that have no partner to get a lease from
 //  2. exposures

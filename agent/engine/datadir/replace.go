@@ -33,7 +33,7 @@ type Source struct {
 	Prepare func(ctx context.Context, dir string) error
 	// CheckStopped returns [StartedError] if a server runs on the data directory.
 	CheckStopped func() error
-	// SaveOld moves the data directory aside, unless it is empty; see package saved.
+	// SaveOld moves the data directory aside, unless it is empty; see package datadir.
 	SaveOld func(context.Context) error
 }
 

@@ -23,7 +23,7 @@ import (
 )
 
 // A rejoin removes data in three ways: it truncates a former primary's binlog, resets a standby's logs, or clones.
-// Each first finds the transactions that only this host has, and asks package discard (rule R28).
+// Each first finds the transactions that only this host has, and asks package datadir (rule R28).
 
 // unique describes the transactions that only this copy has.
 type unique struct {

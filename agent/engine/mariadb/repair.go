@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
-// Every failed attempt to resume goes to the ladder of package repair. MariaDB has no rung between resuming and
+// Every failed attempt to resume goes to the ladder of package supervisor. MariaDB has no rung between resuming and
 // cloning: each start includes the crash recovery. The server's log explains a failure, and decides nothing.
 
 // copyFault is a failure that may lie in the copy. It does if findObstacle finds nothing else.

@@ -114,7 +114,7 @@ func (s summary) describe() string {
 	return text
 }
 
-// forStore returns the summary in the form that package saved writes. report is the summary to report with it.
+// forStore returns the summary in the form that package datadir writes. report is the summary to report with it.
 func (s summary) forStore(report summary) datadir.SavedDescription {
 	text, _ := json.Marshal(s) // Its fields can always be encoded.
 	return datadir.SavedDescription{Summary: text, Report: report.divergence()}

@@ -27,7 +27,7 @@ import (
 	"github.com/witnessd/witnessd/internal/sys/clock"
 )
 
-// Every failed Follow is a step on the ladder of package repair. This file makes the observations that the ladder
+// Every failed Follow is a step on the ladder of package supervisor. This file makes the observations that the ladder
 // needs, and does what it says. None of them comes from the server log.
 
 // incident is the state of the ladder since the standby last worked, or was rewound or cloned.

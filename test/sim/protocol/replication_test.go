@@ -95,7 +95,7 @@ func (h *host) measureLag(msg *lease.PartnerMessage) {
 	}
 }
 
-// addReplicaFields adds what the agent contributes to a report beside package hold.
+// addReplicaFields adds what the agent contributes to a report beside package lease.
 func (h *host) addReplicaFields(r *pair.Report) {
 	r.Member.Place, r.StopsIfFrozen = pair.Place("site="+h.site), true
 	if m := h.meter; h.state.IsReplica() && m.contact != 0 {

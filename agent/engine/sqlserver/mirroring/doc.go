@@ -34,7 +34,7 @@
 //
 // # Readiness
 //
-// Promote, ReleaseCommits and HandOver are plans of package emergency. Every poll returns the results of their
+// Promote, ReleaseCommits and HandOver are plans of package supervisor. Every poll returns the results of their
 // checks (readiness.go) and its own findings (warnings.go).
 //
 // The package is built from Microsoft's documentation and tested against a fake (package sqlservertest), not

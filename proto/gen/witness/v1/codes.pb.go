@@ -486,7 +486,7 @@ const (
 	Reason_REASON_NOT_SAFE Reason = 94
 	// After this change of nodes, the voters that respond would not be a majority. Nothing was changed.
 	Reason_REASON_QUORUM_AT_RISK Reason = 95
-	// An agent is too old for replicas, or a database cannot feed another one.
+	// A database cannot feed another one.
 	Reason_REASON_REPLICAS_NOT_SUPPORTED Reason = 96
 	// The replica is too far behind, or its lag is unknown.
 	Reason_REASON_REPLICA_BEHIND Reason = 97

@@ -231,7 +231,7 @@ func TestOnlyANewLookProvesThatNothingWasDiscarded(t *testing.T) {
 }
 
 func TestHandoverWithoutSwitchoverNamesUnloggedTables(t *testing.T) {
-	l := leaderWithLocalData(t, pair.LocalData{})
+	l := leaderWithLocalData(t, protocol.LocalData{})
 	warn := func(r *pair.Report) { r.Engine.Durability.Add("unlogged_tables", false, "") }
 	l.sendReport("a", withLocalData(filledTable), warn)
 	l.sendReport("a", withLocalData(filledTable), warn, withRelease(true))

@@ -85,7 +85,7 @@ func (b *winePrefix) setUp(ctx context.Context) error {
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "fencing.test.exe"), "./agent/fencing"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "deadman.test.exe"), "./agent/watchdog"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "safefile.test.exe"), "./internal/sys/filesys"},
-		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "hold.test.exe"), "./agent/lease"},
+		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "lease.test.exe"), "./agent/lease"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "service.test.exe"), "./agent/engine/sqlserver/service"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "installed.test.exe"), "./agent/engine/sqlserver/service"},
 	}
@@ -227,7 +227,7 @@ func (b *winePrefix) steps() []step {
 		{"certificates are issued", b.issueCertificate},
 		{"a configuration is checked, with Windows defaults", b.checkConfig},
 		{"a bad configuration is refused with exit code 2", b.checkBadConfig},
-		{"the lease rules work as on Linux (agent/lease)", b.runTests("hold.test.exe")},
+		{"the lease rules work as on Linux (agent/lease)", b.runTests("lease.test.exe")},
 		{"the watchdog process fences for a killed or frozen agent",
 			b.runTests("deadman.test.exe", "-test.run=^(TestGuard|TestAtEnd)$")},
 		{"the agent extends its lease deadline", b.runTests("fencing.test.exe", "-test.run=^TestExtend$")},

@@ -32,7 +32,7 @@ const (
 	clusterSuite  = "cluster"
 	postgresSuite = "postgres"
 	agentSuite    = "agent"
-	holdSuite     = "hold"
+	leaseSuite    = "hold"
 )
 
 const (
@@ -69,7 +69,7 @@ func allSuites() []suite {
 			quick: unit, deep: [][]string{unit}},
 		{number: 7, name: postgresSuite, pkg: "./" + postgresDir, test: true, timeout: 6 * time.Minute,
 			quick: engine, deep: [][]string{engine}},
-		{number: 8, name: holdSuite, pkg: "./agent/lease", test: true, timeout: 6 * time.Minute,
+		{number: 8, name: leaseSuite, pkg: "./agent/lease", test: true, timeout: 6 * time.Minute,
 			quick: unit, deep: [][]string{unit}},
 	}
 }

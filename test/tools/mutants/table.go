@@ -25,7 +25,7 @@ const (
 	verdictFile   = "witnessd/pair/verdict.go"
 	formFile      = "witnessd/pair/verdict_form.go"
 	procedureFile = "witnessd/pair/procedure.go"
-	holdFile      = "agent/lease/hold.go"
+	leaseFile     = "agent/lease/lease.go"
 	recordFile    = "agent/lease/record.go"
 	partnerFile   = "agent/lease/partner.go"
 	commitsFile   = "agent/lease/commits.go"

@@ -12,7 +12,7 @@ func armingMutants() []mutant {
 				"s.engine.LossBound > 0 && s.epoch.proof.run == s.engine.Run && s.mirrorLost() &&"),
 			[]command{scenario("TestTextScenarios")}},
 		{"stale-sole-trusted", "R8", "A response from the witness is always current.",
-			oneEdit(holdFile,
+			oneEdit(leaseFile,
 				"return (s.haveRecord && s.epoch.right == RightSole && s.File.Revision > s.armSent) || s.isOverridden()",
 				"return (s.haveRecord && s.epoch.right == RightSole) || s.isOverridden()"),
 			[]command{scenario("TestMutantsOfRights")}},
@@ -32,7 +32,7 @@ func armingMutants() []mutant {
 		{"restart-trusts-sole", "R8", "A restarted agent has no request in flight.",
 			oneEdit(recordFile, `		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
 `, ""),
-			[]command{singleTest(holdSuite, "TestNewStartDoesNotBelieveSole")}},
+			[]command{singleTest(leaseSuite, "TestNewStartDoesNotBelieveSole")}},
 		{"exposed-before-it-is-recorded", "R8", "The witness will agree; clients should not wait for it.",
 			oneEdit(commitsFile, `	if !s.trustedSole() {
 		return true

@@ -4,23 +4,23 @@ package main
 func epochFileMutants() []mutant {
 	return []mutant{
 		{"promise-not-kept", "R7", "The witness already waited for the promise to expire before it promoted.",
-			oneEdit(holdFile, "if now < s.promise || !s.restartGateOpen(now) {", "if !s.restartGateOpen(now) {"),
+			oneEdit(leaseFile, "if now < s.promise || !s.restartGateOpen(now) {", "if !s.restartGateOpen(now) {"),
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"promise-lost-on-restart", "R7", "A restarted agent has no outstanding promise.",
-			oneEdit(holdFile, "s.assumePromise(file.Longest)", ""),
+			oneEdit(leaseFile, "s.assumePromise(file.Longest)", ""),
 			[]command{whole("TestPromiseOutlivesTheAgent")}},
 		{"promise-too-short-after-restart", "R7 R12", "A promise lasts as long as the current policy's lease.",
-			oneEdit(holdFile, "s.assumePromise(file.Longest)", "s.assumePromise(file.Timing.Lease)"),
+			oneEdit(leaseFile, "s.assumePromise(file.Longest)", "s.assumePromise(file.Timing.Lease)"),
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"primary-promises-nothing", "R7", "A host that the epoch file names as primary has no outstanding promise.",
-			oneEdit(holdFile, "!(file.Primary == self && (mark.Epoch == file.Epoch || file.Epoch == 0))",
+			oneEdit(leaseFile, "!(file.Primary == self && (mark.Epoch == file.Epoch || file.Epoch == 0))",
 				"file.Primary != self"),
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"no-file-no-promise", "R7", "A host without an epoch file was never a mirror.",
 			oneEdit(recordFile, "s.assumePromise(e.Longest)", ""),
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"save-after-acting", "R7", "Disks are slow, so urgent actions should run before the save.",
-			oneEdit(holdFile, `	return s, o.actions
+			oneEdit(leaseFile, `	return s, o.actions
 `, `	var urgent, files []Action
 	for _, a := range o.actions {
 		if _, save := a.(Save); save {

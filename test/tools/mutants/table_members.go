@@ -38,7 +38,7 @@ func membershipMutants() []mutant {
 			},
 			[]command{scenario("TestHostsOfAPairChange")}},
 		{"removed-host-not-fenced", "R16", "A database that is no longer managed should be left as it is.",
-			oneEdit(holdFile,
+			oneEdit(leaseFile,
 				"copying := s.engine.Running && s.engine.Role == RoleMirror",
 				"copying := true"),
 			[]command{scenario("TestMutantsOfForgetting")}},

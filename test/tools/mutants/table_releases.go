@@ -4,7 +4,7 @@ package main
 func releaseMutants() []mutant {
 	return []mutant{
 		{"release-not-final", "R9", "A database that is running again may keep using its lease.",
-			oneEdit(holdFile, "s.File.Primary == s.Self && s.File.Released < s.File.Epoch", "s.File.Primary == s.Self"),
+			oneEdit(leaseFile, "s.File.Primary == s.Self && s.File.Released < s.File.Epoch", "s.File.Primary == s.Self"),
 			[]command{scenario("TestTextScenarios")}},
 		{"release-not-saved", "R9 R7", "The witness is notified of the release and will remember it.",
 			oneEdit(releaseFile, `	s.saveFile(o)

@@ -4,7 +4,7 @@ package main
 func restartMutants() []mutant {
 	return []mutant{
 		{"restart-gate-off", "R10", "The lease is still valid, so the database may reopen immediately.",
-			oneEdit(holdFile, "if now < s.promise || !s.restartGateOpen(now) {", "if now < s.promise {"),
+			oneEdit(leaseFile, "if now < s.promise || !s.restartGateOpen(now) {", "if now < s.promise {"),
 			[]command{whole("TestRestartGate")}},
 		{"gate-opened-by-late-response", "R10", "Any response shows that the witness still agrees.",
 			oneEdit(recordFile, `	if sent >= s.run.gateClosedAt {
@@ -22,7 +22,7 @@ func restartMutants() []mutant {
 			[]command{scenario("TestRestart")}},
 		{"not-fenced-after-restart", "R10",
 			"A running database can be left alone, because its agent was down only briefly.",
-			oneEdit(holdFile, "case s.allowed || (s.engineObserved && s.runsAsPrimary() && s.File.Epoch > 0):",
+			oneEdit(leaseFile, "case s.allowed || (s.engineObserved && s.runsAsPrimary() && s.File.Epoch > 0):",
 				"case s.allowed:"),
 			[]command{whole("TestRestartGate")}},
 	}

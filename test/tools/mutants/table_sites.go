@@ -41,7 +41,7 @@ func siteMutants() []mutant {
 			oneEdit(agentSiteFile, "site.promise = now.Add(file.Site.Limit)", "site.promise = now"),
 			[]command{scenario("TestSiteFailover")}},
 		{"site-promise-reverted", "R24", "A host whose file makes it the primary has granted no site lease.",
-			oneEdit(holdFile, "newSiteState(file, mark, now)",
+			oneEdit(leaseFile, "newSiteState(file, mark, now)",
 				"newSiteState(file, mark, now); if file.Primary == self { s.site.promise = 0 }"),
 			[]command{scenario("TestSiteFailover")}},
 		{"site-failover-on-an-old-report", "R24", "A standby that reported no promise grants no more.",

@@ -132,7 +132,7 @@ func OutcomeText(o *witnessv1.Outcome) string {
 	if !o.GetDone() {
 		word = "NOT done"
 	}
-	text := word + ": " + cmp.Or(o.GetDetail(), "no detail is known")
+	text := word + ": " + cmp.Or(replaceProtocolTerms(o.GetDetail()), "no detail is known")
 	if !o.GetDone() && o.GetReason() != "" {
 		text += " (" + o.GetReason() + ")"
 	}

@@ -178,8 +178,8 @@ func (v View) lastProcedureText(o *witnessv1.Outcome, now *witnessv1.AsOf) strin
 			done += " (" + o.GetReason() + ")"
 		}
 	}
-	return fmt.Sprintf("%s (%s) %s: %s; ended %s%s", procedureTitle(q), q.GetId(), done, o.GetDetail(),
-		v.formatTimeAgo(o.GetEnded(), now), requestedBy(q.GetBy(), q.GetReason()))
+	return fmt.Sprintf("%s (%s) %s: %s; ended %s%s", procedureTitle(q), q.GetId(), done,
+		replaceProtocolTerms(o.GetDetail()), v.formatTimeAgo(o.GetEnded(), now), requestedBy(q.GetBy(), q.GetReason()))
 }
 
 func requestedBy(by, reason string) string {

@@ -73,7 +73,7 @@ func stateOf(p *witnessv1.Pair) State {
 		return State{"restored", Problem, cmp.Or(firstOverdueHost(p), p.GetFailoverBlocked().GetDetail(),
 			"waiting for the epoch files of "+bothOrAll(p)+" agents")}
 	case witnessv1.Stage_STAGE_REMOVED:
-		return State{"removed", Attention, p.GetLast().GetDetail()}
+		return State{"removed", Attention, replaceProtocolTerms(p.GetLast().GetDetail())}
 	default:
 	}
 	if p.GetAsOf().GetStale() {

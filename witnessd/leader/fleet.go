@@ -70,7 +70,7 @@ func (t *Term) yieldDrilled(yield func(pair.Record) bool) {
 
 func (t *Term) hashBoot(id pair.HostID) uint32 {
 	if h := t.hosts[id]; h != nil && len(h.sessions) > 0 && h.isReporting(t.now) {
-		return crc32.ChecksumIEEE([]byte(h.agent.Incarnation)) // 0 if the agent is too old to send one
+		return crc32.ChecksumIEEE([]byte(h.agent.Incarnation))
 	}
 	return 0
 }

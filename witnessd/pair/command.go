@@ -57,7 +57,7 @@ type Promote struct {
 	Forced bool
 	Cause  string
 	Impact *Impact // the cost so far; nil if a drill measures it
-	Reason Reason  // Cause as a code; likewise empty
+	Reason Reason  // Cause as a code; empty in entries that older releases stored
 }
 
 // Reinstate re-promotes the same primary in a new epoch (rule R9).

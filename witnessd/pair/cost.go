@@ -148,8 +148,7 @@ func lateService(r Record, w Watch) (Body, bool) {
 // may have restarted since, before it had applied what it had confirmed (rule R27).
 func (w *Watch) endPromotion(r *Record, procedure, detail string) EndProcedure {
 	b := EndProcedure{ID: procedure, Done: true, Detail: detail}
-	// Without marks, a node may be too old to decode the field.
-	if c := r.Cost; r.Marks.Since > 0 && c.isOpenFor(procedure) && !c.mayLackLoggedCommits() {
+	if c := r.Cost; c.isOpenFor(procedure) && !c.mayLackLoggedCommits() {
 		b.LossUnknown = w.lastKnown(*r, r.Primary).Report.OnlyMarksChecked
 	}
 	return b

@@ -162,10 +162,7 @@ func (f *Fact) addTypedCause(before, after *Record, body Body) {
 
 // promotionReason tells whether the old primary has stepped down, or its leases have expired.
 func (w *Watch) promotionReason(r Record) Reason {
-	switch {
-	case r.Marks.Since == 0: // a node may be too old to decode it
-		return ReasonNone
-	case w.epochEnding(r):
+	if w.epochEnding(r) {
 		return ReasonReleased
 	}
 	return ReasonPrimarySilent

@@ -19,8 +19,7 @@ const (
 )
 
 // checkReboot prints whether the hosts of a finished drain can be rebooted now, and fails if not. It requests a
-// fresh prediction, because the drain may have finished long ago or under a leader of an earlier release. ended
-// is the result of watching the drain.
+// fresh prediction, because the drain may have finished long ago. ended is the result of watching the drain.
 func (r *runner) checkReboot(ctx context.Context, c *witnessv1.Campaign, where []string, ended error) error {
 	pairs, lost, err := r.predictLoss(ctx, where)
 	var clusters []view.Cluster

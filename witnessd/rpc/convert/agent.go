@@ -28,9 +28,9 @@ func FromAgent(a leader.Agent) *witnessv1.Hello {
 }
 
 // outdatedVersion matches what the releases before 0.5.0 send as their version: their number, or, up to 0.3.0,
-// "unreleased" if they were built without a git tag. It lists them instead of comparing numbers, so that a development
-// build or a version in an unknown form is never refused.
-var outdatedVersion = regexp.MustCompile(`^(unreleased|v0\.[1-4]\.0)( \(|$)`)
+// "unreleased" without a git tag and a pseudo-version after go install. It lists them instead of comparing numbers, so
+// that a development build or a version in an unknown form is never refused.
+var outdatedVersion = regexp.MustCompile(`^(unreleased|v0\.[1-4]\.0)( \(|$)|^v0\.0\.0-`)
 
 // ToAgent converts and validates a hello, which must identify the agent uniquely. It refuses an agent before 0.5.0,
 // which lacks safeguards that the witness relies on without asking.

@@ -67,7 +67,8 @@ func TestOnlyAgentsBefore050AreRefused(t *testing.T) {
 	for version, isRefused := range map[string]bool{
 		"v0.1.0": true, "v0.4.0 (70e5065e0000)": true, "v0.3.0 (a78fe27b0000, modified)": true,
 		"unreleased (a78fe27b0000)": true, "unreleased (commit unknown)": true,
-		"v0.5.0": false, "v0.5.0 (commit unknown)": false, "v0.6.0-dev (728e911c0000, modified)": false,
+		"v0.0.0-20261228050559-a78fe27b1edc": true,
+		"v0.5.0":                             false, "v0.5.0 (commit unknown)": false, "v0.6.0-dev (728e911c0000, modified)": false,
 		"v0.4.1-dev (d686e98e0000)": false, "v0.10.0": false, "v0.40.0": false, "v1.4.0": false, "test": false, "": false,
 	} {
 		_, bad := ToAgent(&witnessv1.Hello{Host: "db1", AgentId: "id", Start: "1", Version: version})

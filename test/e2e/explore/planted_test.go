@@ -60,13 +60,13 @@ func TestPlantedBugs(t *testing.T) {
 			// As in 99bc989, a transaction that spans two files gets its GTID recorded, but not its rows.
 			"relay-log-loss", mariadb, "hold-replay@mirror 2s power-cut@primary crash@mirror 8s commits",
 			"safety: lost acknowledged commits",
-			[]edit{{"agent/engine/mariadb/relay.go", "	start, end := run[0].Start", `
+			[]edit{{"agent/engine/mariadb/relay.go", "	start := run[0].Start", `
 				for i, t := range run[:len(run)-1] {
 					if i > 0 && t.Start.File != t.End.File {
 						return errors.Join(e.applyRun(ctx, files, run[:i]), e.applyRun(ctx, files, run[i+1:]))
 					}
 				}
-				start, end := run[0].Start`}},
+				start := run[0].Start`}},
 		},
 	} {
 		t.Run(bug.name+"/without", func(t *testing.T) {

@@ -185,6 +185,7 @@ func dropReports(p *witnessv1.Pair) *witnessv1.Pair {
 	switch was := p.GetCondition().GetProtection(); was { // the record alone shows these two
 	case witnessv1.ProtectionState_PROTECTION_STATE_PAUSED, witnessv1.ProtectionState_PROTECTION_STATE_EXPOSED:
 		protection = was
+	default:
 	}
 	p.Condition = &witnessv1.Condition{
 		Service: witnessv1.ServiceState_SERVICE_STATE_UNKNOWN, Protection: protection,

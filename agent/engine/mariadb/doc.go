@@ -22,7 +22,7 @@
 //
 // # Repair
 //
-// A standby that fails to start, to receive or to apply climbs the ladder of package supervisor, whatever the error says
+// A standby that fails to start, to receive or to apply climbs the supervisor's ladder, whatever the error says
 // (repair.go). It is cloned only if the host and the primary are seen to work (repair_obstacles.go). Once it
 // replicates, its catalog is compared with the primary's in the background (copy_check.go).
 //

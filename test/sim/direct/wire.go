@@ -68,13 +68,13 @@ func convertEngine(o *lease.Observation) pair.Engine {
 func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released protocol.Epoch) lease.WitnessResponse {
 	peer, _ := r.Member(r.PeerOf(pair.HostID(to)))
 	msg := lease.WitnessResponse{
-		Term: uint64(term), Forming: r.Stage == pair.StageForming, Revision: protocol.Revision(r.Revision),
-		Epoch: protocol.Epoch(r.Epoch), Primary: string(r.Primary), Mirror: string(r.Mirror),
+		Term: uint64(term), Forming: r.Stage == pair.StageForming, Revision: r.Revision,
+		Epoch: r.Epoch, Primary: string(r.Primary), Mirror: string(r.Mirror),
 		Right: lease.RightSole, Automatic: r.Mode == pair.ModeAutomatic, Longest: r.LongestLease, Name: r.Name,
 		Timing: lease.Timing{Heartbeat: r.Policy.Heartbeat, Lease: r.Policy.Lease, Guard: r.Policy.Guard,
 			MirrorTimeout: r.Policy.MirrorTimeout},
 		Peer:  convertMember(peer),
-		Lease: a.Lease, Refused: string(a.Refused), Released: protocol.Epoch(released),
+		Lease: a.Lease, Refused: string(a.Refused), Released: released,
 		PartnerIncarnation: a.PartnerIncarnation, Challenge: uint64(a.Challenge),
 		Hosts: buildRoster(&r), Strict: r.Policy.Strict, Task: a.Task, Marks: a.Marks,
 		LeaveSick: r.Policy.Health.LeaveSick, MirrorLagTimeout: r.Policy.Health.MirrorLagTimeout,
@@ -87,7 +87,7 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pr
 	if p := r.Procedure; p != nil {
 		// It fails, with no order, for the kinds that a node does not send.
 		msg.Ask, _ = link.ProcedureOrder(witnessv1.ProcedureKind(p.Kind), witnessv1.ProcedureStep(p.Step))
-		msg.AskEpoch = protocol.Epoch(p.Epoch)
+		msg.AskEpoch = p.Epoch
 	}
 	return msg
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"github.com/witnessd/witnessd/agent/lease"
-	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -30,7 +29,7 @@ func (s *state) keptOffForOverride() bool {
 		return false
 	}
 	h := s.partner(side(s.off))
-	return h.state.OverridePending() || h.file.Override && h.file.Epoch > protocol.Epoch(s.record.Epoch)
+	return h.state.OverridePending() || h.file.Override && h.file.Epoch > s.record.Epoch
 }
 
 // loseAllAndBreakGlass loses the witness and the partner of x, and then makes x serve alone.

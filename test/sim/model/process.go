@@ -2,7 +2,6 @@ package main
 
 import (
 	"github.com/witnessd/witnessd/agent/lease"
-	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/test/sim/direct"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -178,7 +177,7 @@ func (s *state) applyCommand(i *item, entry pair.Term) (refused bool) {
 	}
 	operator := before.Procedure != nil &&
 		(before.Procedure.Kind == pair.KindSwitchover || before.Procedure.Kind == pair.KindForced)
-	released := s.hosts[sideOf(string(before.Primary))].file.Released >= protocol.Epoch(before.Epoch)
+	released := s.hosts[sideOf(string(before.Primary))].file.Released >= before.Epoch
 	if before.Right == pair.RightSole && !operator && !released {
 		s.violate("a sole right was superseded without an operator's request or a release")
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"github.com/witnessd/witnessd/agent/lease"
-	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -65,6 +64,6 @@ func (s *state) historyOf(d *database) *lineage.History {
 // needsForcedFailover reports whether the primary is older than a pair that was not armed.
 func (s *state) needsForcedFailover() bool {
 	primary := s.hosts[sideOf(string(s.record.Primary))]
-	return primary.db.reverted && primary.file.Released == protocol.Epoch(s.record.Epoch) &&
+	return primary.db.reverted && primary.file.Released == s.record.Epoch &&
 		s.record.Right == pair.RightSole && s.record.Procedure == nil
 }

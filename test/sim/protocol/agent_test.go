@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
-	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
 )
 
@@ -307,7 +306,7 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 							continue // a frozen agent answers late, and the release has ended the lease in advance
 						}
 						if h.replies.Lease > 0 {
-							h.promise.add(protocol.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))
+							h.promise.add(h.replies.Epoch, a.e.now+h.toWorldTime(h.replies.Lease))
 							h.promisedTo, h.promisedAt = a.name, a.e.now
 						}
 					}

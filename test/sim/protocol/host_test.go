@@ -238,9 +238,9 @@ func (h *host) saveFile(f lease.File) {
 		h.released, h.releasedAt = f.Released, h.w.now
 	}
 	if f.Released > 0 {
-		h.w.recordRelease(protocol.Epoch(f.Released), f.ReleasedEverything)
+		h.w.recordRelease(f.Released, f.ReleasedEverything)
 		for _, p := range h.w.parts {
-			if p.promisedTo == h.name && p.promise.epoch <= protocol.Epoch(f.Released) {
+			if p.promisedTo == h.name && p.promise.epoch <= f.Released {
 				p.promise.until = 0 // only the promises so far: a reverted host can get another
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
-	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/internal/protocol/timing"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -128,7 +127,7 @@ func TestLongInterval(t *testing.T) {
 			w.run(100 * time.Millisecond)
 			w.heal("a", "w")
 			w.run(1200 * time.Millisecond)
-			if got := protocol.Revision(w.hosts["a"].file.Revision); got != w.record.Revision {
+			if got := w.hosts["a"].file.Revision; got != w.record.Revision {
 				t.Errorf("the primary has revision %v of %v", got, w.record.Revision)
 			}
 		}},

@@ -37,7 +37,7 @@ func (w *world) trackStrict() {
 	case !r.Policy.Strict || r.Stage != pair.StageReady || r.Procedure != nil && r.Procedure.Kind == pair.KindRemove,
 		p.file.Override:
 		w.strictInForce = false
-	case protocol.Revision(p.file.Revision) == r.Revision && p.op.Op == lease.OpNone && p.db.held && p.db.isOpen():
+	case p.file.Revision == r.Revision && p.op.Op == lease.OpNone && p.db.held && p.db.isOpen():
 		w.strictInForce = true
 	}
 }

@@ -162,10 +162,10 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 			// A host may have broken glass since the report on which the leader decided. The next one records that.
 			f := w.hosts[string(m.Host)].file
 			seen := w.hosts[string(m.Host)].epochAtDecision
-			unreported := f.Override && (w.cuts[string(m.Host)+">w"] || seen > 0 && seen < protocol.Epoch(f.Epoch))
+			unreported := f.Override && (w.cuts[string(m.Host)+">w"] || seen > 0 && seen < f.Epoch)
 			// A restored witness may record a break glass a second time, with the same result.
-			repeated := b.Override && protocol.Epoch(f.Epoch) == after.Epoch && f.Primary == string(after.Primary)
-			if protocol.Epoch(f.Epoch) >= after.Epoch && !unreported && !repeated {
+			repeated := b.Override && f.Epoch == after.Epoch && f.Primary == string(after.Primary)
+			if f.Epoch >= after.Epoch && !unreported && !repeated {
 				w.violate("epoch %d was adopted, and %s remembers epoch %d", after.Epoch, m.Host, f.Epoch)
 			}
 		}
@@ -213,7 +213,7 @@ func (w *world) checkPromiseKept(h *host) {
 	if h.file.Override && h.reverts > 0 && w.now >= h.promisedAt+h.file.Longest {
 		return // a reverted host cannot know of a longer lease, and the operator has confirmed that its holder is off
 	}
-	if g := h.promise; g.epoch < protocol.Epoch(h.file.Epoch) && !w.grantExpired(g) {
+	if g := h.promise; g.epoch < h.file.Epoch && !w.grantExpired(g) {
 		w.violate("%s opens epoch %d while its promise of epoch %d runs until %v", h.name, h.file.Epoch, g.epoch, g.until)
 	}
 }
@@ -221,7 +221,7 @@ func (w *world) checkPromiseKept(h *host) {
 // checkRenew checks that the holder's deadline, plus the fence's own time, precedes the end of the lease on the
 // granter's clock (rule R1).
 func (w *world) checkRenew(h *host, r lease.Renew) {
-	epoch := protocol.Epoch(r.Epoch)
+	epoch := r.Epoch
 	if r.Endless || epoch < w.lease.epoch || w.sites && h.mayEndWithSiteLease() {
 		return
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
-	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -135,11 +134,11 @@ func (h *host) wasReplaced() bool {
 // Here too, break-glass.md says to stop.
 func (h *host) missedBreakGlass() bool {
 	recorded := max(h.w.record.Epoch, h.w.unrestored.Epoch) // The operator remembers what a restore has forgotten.
-	return recorded >= protocol.Epoch(h.file.Epoch)+1_000_000
+	return recorded >= h.file.Epoch+1_000_000
 }
 
 func (h *host) hasUnrecordedOverride() bool {
-	recorded := protocol.Epoch(h.file.Epoch) <= h.w.record.Epoch || // or before a restore:
+	recorded := h.file.Epoch <= h.w.record.Epoch || // or before a restore:
 		slices.ContainsFunc(h.w.parts, func(o *host) bool { return !o.file.Override && o.file.Epoch > h.file.Epoch })
 	return h.alive && h.managed && h.state.OverridePending() || h.file.Override && !recorded
 }

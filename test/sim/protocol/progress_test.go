@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -218,7 +217,7 @@ func (w *world) membersLackData() bool {
 }
 
 func (h *host) knowsLaterEpoch() bool {
-	return h.known && protocol.Epoch(h.file.Epoch) > h.w.record.Epoch
+	return h.known && h.file.Epoch > h.w.record.Epoch
 }
 
 func (w *world) isOnListedHost(id int) bool {

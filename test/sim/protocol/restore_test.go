@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/lease"
-	"github.com/witnessd/witnessd/internal/protocol"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -95,7 +94,7 @@ func TestRestoredWitness(t *testing.T) {
 			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "b", By: "op"})
 			w.run(10 * time.Second)
 			epoch := w.record.Epoch
-			if protocol.Epoch(w.hosts["b"].file.Epoch) >= epoch {
+			if w.hosts["b"].file.Epoch >= epoch {
 				t.Errorf("epoch %d of %s was given, b remembers epoch %d of %s", epoch, w.record.Primary,
 					w.hosts["b"].file.Epoch, w.hosts["b"].file.Primary)
 			}

@@ -135,7 +135,7 @@ func (w *Watch) addDiscarded(r *Record, t *Impact, l loss) {
 			text = "unlogged tables were emptied (last seen with rows: " + strings.Join(found.Tables, ", ") + more + ")"
 		}
 		clauses = append(clauses, text)
-		if l.proof == provedByHandover || l.doubt.onlyUnlogged {
+		if l.hasHandedOver() {
 			t.LossMore = true
 			t.OnlyUnlogged = true
 		}

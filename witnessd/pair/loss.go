@@ -32,6 +32,9 @@ const (
 // isProved reports whether span is an upper bound.
 func (l loss) isProved() bool { return l.proof != unproved }
 
+// hasHandedOver reports whether a handover has proved every logged commit, even if unlogged tables are in doubt.
+func (l loss) hasHandedOver() bool { return l.proof == provedByHandover || l.doubt.onlyUnlogged }
+
 // isSynchronous reports whether the copy is a mirror that has confirmed every acknowledged commit.
 func (l loss) isSynchronous() bool { return l.proof == provedByHandover || l.proof == provedByArming }
 

@@ -354,8 +354,7 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	}
 	l := w.lossIfPromoted(&r, r.Mirror, now)
 	isSwitchover := r.Procedure != nil && r.Procedure.Kind == KindSwitchover
-	hasHandedOver := l.proof == provedByHandover || l.doubt.onlyUnlogged
-	if isSwitchover || hasHandedOver {
+	if isSwitchover || l.hasHandedOver() {
 		w.addDiscarded(&r, b.Impact, l)
 	}
 	if !b.Impact.OnlyUnlogged {
